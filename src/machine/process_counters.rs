@@ -45,9 +45,22 @@ const COLLECTORS: [&str; 5] = ["VM Thread", "GC ", "G1 ", "ParGC ", "Gang worker
 
 /// Reads the counters of `pid` in `proc_root` (`/proc`). Fails with `NotFound` after the process is gone.
 pub fn read(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
+    read_with(proc_root, pid, state_of_threads)
+}
+
+/// The same for a JVM that responds, as if its threads slept. They are a hundred files or more.
+pub fn read_without_threads(proc_root: &Path, pid: i32) -> io::Result<ProcessCounters> {
+    read_with(proc_root, pid, |_| (ProcessState::Normal, 0, false))
+}
+
+fn read_with(
+    proc_root: &Path,
+    pid: i32,
+    threads: fn(&Path) -> (ProcessState, u64, bool),
+) -> io::Result<ProcessCounters> {
     let directory = proc_root.join(pid.to_string());
     let stat = Stat::read(&directory)?;
-    let (busiest, disk_waits, only_collects) = state_of_threads(&directory);
+    let (busiest, disk_waits, only_collects) = threads(&directory);
     let state = match stat.state {
         'T' => ProcessState::Stopped,
         't' => ProcessState::Traced,

@@ -254,6 +254,12 @@ impl Supervisor {
         self.out.actions.pop_front()
     }
 
+    /// Whether the JVM with `role` responds and is not about to stop. No decision then needs the states of its threads,
+    /// or the exact number of its partitions.
+    pub fn is_at_rest(&self, now: Moment, role: Role) -> bool {
+        !self.is_stopping() && self.jvms[role].live().is_some_and(|live| live.responds(now, self.out.late))
+    }
+
     /// When to call [`Supervisor::handle_timeout`]; `None` when only an event can change anything.
     pub fn poll_timeout(&self) -> Option<Moment> {
         if self.has_stopped() {

@@ -116,6 +116,11 @@ impl LiveRun {
         self.run.served.is_some()
     }
 
+    /// Whether it has served, and no probe has failed or waits unusually long.
+    pub(super) fn responds(&self, now: Moment, late: Duration) -> bool {
+        self.served() && self.answers && !self.silent && self.health.silent(now, late) < LOOK_AFTER / 2
+    }
+
     /// The process exists, and is probed from `first` on.
     pub(super) fn begin_probing(&mut self, now: Moment, first: Moment) {
         self.probe.schedule(first);
@@ -324,7 +329,7 @@ impl Service {
         live.watch.look(now, progress);
         live.note_recovery(progress.recovering);
         live.health.look(now, progress);
-        let responds = live.served() && live.answers && !live.silent && live.health.silent(now, late) < LOOK_AFTER / 2;
+        let responds = live.responds(now, late);
         live.progress.schedule(if responds { next_aligned(now, HEALTH_INTERVAL) } else { now + PROGRESS_INTERVAL });
     }
 

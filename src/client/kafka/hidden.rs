@@ -23,7 +23,7 @@ use super::prober::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 
 /// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create
 /// topics.
-const METADATA: (i16, i16) = (3, 4);
+pub(super) const METADATA_BY_NAME: (i16, i16) = (3, 4);
 /// The same limit as for a Metadata reply with all topics.
 const REPLY_CAP: i32 = 32 * 1024 * 1024;
 // An error code from Kafka's `Errors`.
@@ -68,7 +68,7 @@ pub(crate) async fn hidden_on(link: &mut Link, replicas: u32) -> Result<Option<H
         Some(found) => found.topics.iter().copied().collect(),
         None => vec![NONEXISTENT_TOPIC.as_bytes()],
     };
-    let answer = exchange(link, &request(METADATA, 2, &by_name(&names)), REPLY_CAP).await?;
+    let answer = exchange(link, &request(METADATA_BY_NAME, 2, &by_name(&names)), REPLY_CAP).await?;
     let refused = refused(&answer, 2).map_err(Failure::Invalid)?;
     Ok(match (directories, refused.is_empty()) {
         (Some(_), true) => None,
@@ -79,7 +79,7 @@ pub(crate) async fn hidden_on(link: &mut Link, replicas: u32) -> Result<Option<H
 }
 
 /// The body of a Metadata request for these topics, which forbids the broker to create them.
-fn by_name(topics: &[&[u8]]) -> Vec<u8> {
+pub(super) fn by_name(topics: &[&[u8]]) -> Vec<u8> {
     let mut body = (topics.len() as i32).to_be_bytes().to_vec();
     for topic in topics {
         body.extend(text(topic));

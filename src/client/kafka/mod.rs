@@ -6,6 +6,7 @@
 
 pub(crate) mod bootstrap;
 pub mod broker;
+mod census;
 pub(crate) mod compression;
 pub(crate) mod controller;
 pub(crate) mod entities;

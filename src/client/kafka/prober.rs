@@ -21,10 +21,11 @@ use tokio::time::{Instant, timeout};
 use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::dial::{Link, NoConnection};
 use crate::client::connection::wire::{Failure, error_code, exchange, request};
-use crate::model::{BrokerId, BrokerOutcome, Fields, Hidden, InSyncOutcome, Partitions};
+use crate::model::{BrokerId, BrokerOutcome, Fields, Hidden, InSyncOutcome};
 use crate::security::access::AccessError;
 
-use super::hidden::hidden_on;
+use super::census::{Census, Metadata, metadata};
+use super::hidden::{METADATA_BY_NAME, by_name, hidden_on};
 
 /// Many times the size of a reply with the brokers and the controller of the largest known cluster.
 const LIVENESS_CAP: i32 = 1024 * 1024;
@@ -50,6 +51,9 @@ pub struct BrokerProber {
     correlation: i32,
     /// The partitions (topic and index) whose ISR did not contain this broker at the last check.
     pub behind: Vec<(String, i32)>,
+    census: Option<Census>,
+    /// What the broker hides of that census, once that is known.
+    hidden: Option<Option<Hidden>>,
 }
 
 impl Connector {
@@ -68,6 +72,8 @@ impl Connector {
             login,
             correlation: 0,
             behind,
+            census: None,
+            hidden: None,
         }
     }
 }
@@ -113,22 +119,40 @@ impl BrokerProber {
 
     /// Whether the broker is in the ISR of all its partitions according to its own metadata, within `limit` in total.
     pub async fn in_sync(&mut self, limit: Duration) -> InSyncOutcome {
-        match timeout(limit, self.metadata(ALL_TOPICS, IN_SYNC_CAP)).await {
+        self.count(limit, false).await
+    }
+
+    /// The same, but in a large cluster the result may be that of an earlier call, if a sample confirms it (`census`).
+    pub async fn in_sync_by_sample(&mut self, limit: Duration) -> InSyncOutcome {
+        self.count(limit, true).await
+    }
+
+    async fn count(&mut self, limit: Duration, may_sample: bool) -> InSyncOutcome {
+        let census = self.census.take().filter(|_| may_sample);
+        match timeout(limit, self.take_census(census)).await {
             Err(_) => InSyncOutcome::Unreadable(format!(
                 "the broker sent no complete reply within {} s; if this continues, see the broker's log",
                 limit.as_secs_f64()
             )),
             // The controller sends a broker the list of brokers and all partitions in one request. Before that request,
             // there is nothing to count.
-            Ok(Ok(parsed)) if !parsed.lists_me => {
-                InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into())
-            }
-            Ok(Ok(parsed)) => {
-                self.behind = parsed.behind;
-                InSyncOutcome::Seen(parsed.partitions)
-            }
+            Ok(Ok(None)) => InSyncOutcome::Unreadable("the broker has not received the cluster's metadata yet".into()),
+            Ok(Ok(Some(census))) => InSyncOutcome::Seen(self.census.insert(census).partitions),
             Ok(Err(failure)) => InSyncOutcome::Unreadable(failure.to_string()),
         }
+    }
+
+    /// The `last` census if it still stands, or else a new one. `None` if the broker does not list itself.
+    async fn take_census(&mut self, last: Option<Census>) -> Result<Option<Census>, Failure> {
+        if let Some(mut last) = last
+            && let Some(names) = last.next_sample().map(|topics| by_name(&topics))
+            && last.is_confirmed_by(&self.metadata(METADATA_BY_NAME, &names, IN_SYNC_CAP).await?)
+        {
+            return Ok(Some(last));
+        }
+        let mut whole = self.metadata(METADATA, &ALL_TOPICS.to_be_bytes(), IN_SYNC_CAP).await?;
+        (self.behind, self.hidden) = (std::mem::take(&mut whole.behind), None);
+        Ok(whole.lists_me.then(|| Census::of(whole)))
     }
 
     /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return
@@ -144,19 +168,21 @@ impl BrokerProber {
     }
 
     /// The partitions that the broker hides from kafka-node, within `limit`; `None` if there are none, or without a
-    /// reply. `replicas` is the number of visible ones. Uses the connection of the last successful probe.
+    /// reply. `replicas` is the number of visible ones. Asks once for each census, on the connection of that.
     pub(crate) async fn hidden(&mut self, replicas: u32, limit: Duration) -> Option<Hidden> {
-        let mut link = self.link.take()?;
-        let hidden = timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?;
-        self.link = Some(link);
-        hidden
+        if self.hidden.is_none() {
+            let mut link = self.link.take()?;
+            self.hidden = Some(timeout(limit, hidden_on(&mut link, replicas)).await.ok()?.ok()?);
+            self.link = Some(link);
+        }
+        self.hidden.clone()?
     }
 
     async fn liveness(&mut self) -> Result<Metadata, Failure> {
         if self.waits_for_login().await {
             return self.responds_without_login().await;
         }
-        match self.metadata(ZERO_TOPICS, LIVENESS_CAP).await {
+        match self.metadata(METADATA, &ZERO_TOPICS.to_be_bytes(), LIVENESS_CAP).await {
             Err(Failure::NoConnection(NoConnection::Access(_))) => self.responds_without_login().await,
             answer => answer,
         }
@@ -208,9 +234,9 @@ impl BrokerProber {
 
     /// Sends one Metadata request. `link` is moved out of `self` for that time, so a caller that drops this future
     /// after a timeout also closes the connection.
-    async fn metadata(&mut self, topics: i32, cap: i32) -> Result<Metadata, Failure> {
+    async fn metadata(&mut self, api: (i16, i16), body: &[u8], cap: i32) -> Result<Metadata, Failure> {
         if let Some(link) = self.link.take().filter(|link| !link.is_outdated()) {
-            match self.ask(link, topics, cap).await {
+            match self.ask(link, api, body, cap).await {
                 // The connection was closed after the last probe, by a restart or by the broker's
                 // connections.max.idle.ms. That says nothing about the broker's current state.
                 Err(Failure::Broken(_)) => {}
@@ -218,14 +244,14 @@ impl BrokerProber {
             }
         }
         let link = self.open().await?;
-        self.ask(link, topics, cap).await
+        self.ask(link, api, body, cap).await
     }
 
-    async fn ask(&mut self, mut link: Link, topics: i32, cap: i32) -> Result<Metadata, Failure> {
+    async fn ask(&mut self, mut link: Link, api: (i16, i16), body: &[u8], cap: i32) -> Result<Metadata, Failure> {
         self.accepted = true;
         let correlation = self.next_correlation();
-        let reply = exchange(&mut link, &request(METADATA, correlation, &topics.to_be_bytes()), cap).await?;
-        let parsed = metadata(&reply, correlation, self.broker.0).map_err(Failure::Invalid)?;
+        let reply = exchange(&mut link, &request(api, correlation, body), cap).await?;
+        let parsed = metadata(&reply, api.1, correlation, self.broker.0).map_err(Failure::Invalid)?;
         self.link = Some(link);
         Ok(parsed)
     }
@@ -279,16 +305,6 @@ const STORAGE_ERROR: i16 = 56;
 const ZERO_TOPICS: i32 = 0;
 pub(crate) const ALL_TOPICS: i32 = -1;
 
-/// What a Metadata reply says about one broker.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Metadata {
-    lists_me: bool,
-    /// The active controller; -1 if there is none.
-    controller: i32,
-    partitions: Partitions,
-    behind: Vec<(String, i32)>,
-}
-
 /// The lowest and highest version of the API `key` that the broker supports, from its complete reply to ApiVersions.
 pub(crate) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Option<(i16, i16)>, String> {
     let mut fields = Fields::of(reply, correlation)?;
@@ -304,45 +320,6 @@ pub(crate) fn versions(reply: &[u8], correlation: i32, key: i16) -> Result<Optio
     }
     fields.end()?;
     Ok(found)
-}
-
-/// The part of a complete Metadata reply that concerns the broker `me`.
-fn metadata(reply: &[u8], correlation: i32, me: i32) -> Result<Metadata, String> {
-    let mut fields = Fields::of(reply, correlation)?;
-    let mut parsed = Metadata::default();
-    for _ in 0..fields.count("the list of brokers")? {
-        parsed.lists_me |= fields.int("a broker's id")? == me;
-        fields.text("a broker's host")?;
-        fields.int("a broker's port")?;
-        fields.text("a broker's rack")?;
-    }
-    parsed.controller = fields.int("the controller's id")?;
-    for _ in 0..fields.count("the list of topics")? {
-        fields.short("a topic's error code")?;
-        let topic = fields.text("a topic's name")?;
-        fields.take::<1>("a topic's is_internal flag")?;
-        for _ in 0..fields.count("the list of partitions")? {
-            // A partition without a leader has an error code, but still lists its replicas and its ISR.
-            fields.short("a partition's error code")?;
-            let index = fields.int("a partition's index")?;
-            let leader = fields.int("a partition's leader")?;
-            let replicas = read_brokers(&mut fields, "the list of replicas", me)?;
-            let in_sync = read_brokers(&mut fields, "an ISR", me)?;
-            if replicas.has && !in_sync.has {
-                parsed.behind.push((String::from_utf8_lossy(topic).into_owned(), index));
-            }
-            let counts = &mut parsed.partitions;
-            counts.all += 1;
-            counts.under_replicated += u32::from(in_sync.count < replicas.count);
-            counts.offline += u32::from(leader < 0);
-            counts.replicas += u32::from(replicas.has);
-            counts.behind += u32::from(replicas.has && !in_sync.has);
-            counts.leads += u32::from(leader == me);
-            counts.preferred += u32::from(replicas.is_first);
-        }
-    }
-    fields.end()?;
-    Ok(parsed)
 }
 
 /// The log directories of a broker.
@@ -383,30 +360,13 @@ pub(crate) fn log_dirs(reply: &[u8], correlation: i32) -> Result<Option<LogDirs<
     Ok((directories > 0).then_some(parsed))
 }
 
-/// A list of brokers: whether it contains the wanted broker, and whether that broker is first.
-#[derive(Default)]
-struct Brokers {
-    count: i32,
-    has: bool,
-    is_first: bool,
-}
-
-fn read_brokers(fields: &mut Fields<'_>, what: &str, wanted: i32) -> Result<Brokers, String> {
-    let mut list = Brokers { count: fields.count(what)?, ..Brokers::default() };
-    for place in 0..list.count {
-        let is_wanted = fields.int(what)? == wanted;
-        list.has |= is_wanted;
-        list.is_first |= is_wanted && place == 0;
-    }
-    Ok(list)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
     use crate::client::connection::wire::is_whole;
+    use crate::model::Partitions;
 
     const VERSIONS: &[u8] = include_bytes!("../../../tests/processes/probes/api-versions-2.6.0.bin");
     const LIVENESS: &[u8] = include_bytes!("../../../tests/processes/probes/metadata-liveness-2.6.0.bin");
@@ -418,16 +378,14 @@ mod tests {
     fn replies_recorded_from_kafka_2_6_0_are_read() {
         assert_eq!(versions(VERSIONS, ASKED, 3), Ok(Some((0, 9))));
         assert_eq!(versions(VERSIONS, ASKED, 999), Ok(None));
-        let of = |reply, me| metadata(reply, ASKED, me).unwrap();
-        let expected = Metadata { lists_me: true, controller: 2, ..Metadata::default() };
+        let of = |reply, me| metadata(reply, 1, ASKED, me).unwrap();
+        let expected = Metadata { lists_me: true, brokers: vec![1, 2, 3], controller: 2, ..Metadata::default() };
         assert_eq!(of(LIVENESS, 3), expected);
-        let partitions =
-            |leads, preferred| Partitions { all: 3, replicas: 3, leads, preferred, ..Partitions::default() };
-        assert_eq!(of(ALL, 1), Metadata { partitions: partitions(0, 1), ..expected });
-        assert_eq!(
-            of(ALL, 3),
-            Metadata { lists_me: true, controller: 2, partitions: partitions(2, 1), behind: Vec::new() }
-        );
+        for (me, leads) in [(1, 0), (3, 2)] {
+            let Metadata { partitions, behind, topics, .. } = of(ALL, me);
+            assert_eq!(partitions, Partitions { all: 3, replicas: 3, leads, preferred: 1, ..Partitions::default() });
+            assert!(behind.is_empty() && topics.iter().map(|(_, counts)| counts.leads).sum::<u32>() == leads);
+        }
     }
 
     #[test]
@@ -454,11 +412,11 @@ mod tests {
         let isr = reply.len() - 12..;
         let member = reply[isr.clone()].chunks(4).position(|id| id == 1_i32.to_be_bytes()).unwrap();
         reply[isr][4 * member + 3] = 9;
-        let seen = metadata(&reply, ASKED, 1).unwrap();
+        let seen = metadata(&reply, 1, ASKED, 1).unwrap();
         assert_eq!(seen.behind.len(), 1, "{:?}", seen.behind);
         let seen = seen.partitions;
         assert_eq!((seen.replicas, seen.behind, seen.under_replicated), (3, 1, 0));
-        let seen = metadata(ALL, ASKED, 8).unwrap();
+        let seen = metadata(ALL, 1, ASKED, 8).unwrap();
         assert_eq!((seen.lists_me, seen.partitions.replicas, seen.partitions.behind), (false, 0, 0));
     }
 
@@ -467,7 +425,7 @@ mod tests {
         let with = |at: usize, number: i32| {
             let mut reply = LIVENESS.to_vec();
             reply[at..at + 4].copy_from_slice(&number.to_be_bytes());
-            is_whole(&reply, 1 << 20).and_then(|_| metadata(&reply, ASKED, 1)).unwrap_err()
+            is_whole(&reply, 1 << 20).and_then(|_| metadata(&reply, 1, ASKED, 1)).unwrap_err()
         };
         assert_eq!(with(0, -1), "invalid length -1 of the reply");
         assert_eq!(with(0, 0), "invalid length 0 of the reply");
@@ -484,16 +442,19 @@ mod tests {
         // With one broker fewer than there are, the parser takes its id and host for the controller and a number of
         // topics.
         assert_eq!(with(8, 2), "the reply ends before a topic's name is complete");
-        assert_eq!(metadata(&LIVENESS[..14], ASKED, 1).unwrap_err(), "the reply ends before a broker's id is complete");
+        assert_eq!(
+            metadata(&LIVENESS[..14], 1, ASKED, 1).unwrap_err(),
+            "the reply ends before a broker's id is complete"
+        );
         let longer = [LIVENESS, &[0]].concat();
-        assert_eq!(metadata(&longer, ASKED, 1).unwrap_err(), "the reply ends with 1 unexpected bytes");
+        assert_eq!(metadata(&longer, 1, ASKED, 1).unwrap_err(), "the reply ends with 1 unexpected bytes");
     }
 
     #[test]
     fn half_a_reply_asks_for_more_and_never_ends() {
         for cut in 0..ALL.len() {
             assert_eq!(is_whole(&ALL[..cut], 1 << 20), Ok(false), "cut after {cut} bytes");
-            assert!(metadata(&ALL[..cut], ASKED, 1).is_err(), "cut after {cut} bytes");
+            assert!(metadata(&ALL[..cut], 1, ASKED, 1).is_err(), "cut after {cut} bytes");
         }
         assert_eq!(is_whole(ALL, 1 << 20), Ok(true));
     }
@@ -506,7 +467,7 @@ mod tests {
                 *place = byte;
             }
             for reply in [&reply[..], &reply[..cut]] {
-                let _ = (is_whole(reply, 1 << 20), metadata(reply, ASKED, 1), versions(reply, ASKED, 3));
+                let _ = (is_whole(reply, 1 << 20), metadata(reply, 1, ASKED, 1), versions(reply, ASKED, 3));
             }
         }
 
@@ -515,7 +476,7 @@ mod tests {
             // A valid header, so that the parser reaches the content.
             let reply = [&(bytes.len() as i32 + 4).to_be_bytes()[..], &ASKED.to_be_bytes(), &bytes].concat();
             prop_assert_eq!(is_whole(&reply, 1 << 20), Ok(true));
-            let _ = (metadata(&reply, ASKED, 1), versions(&reply, ASKED, 3));
+            let _ = (metadata(&reply, 1, ASKED, 1), versions(&reply, ASKED, 3));
         }
     }
 
