@@ -1,7 +1,7 @@
 //! Runs an operation that may hang (a name lookup, a disk access, a program) on its own thread, and waits for the
 //! result with a time limit. `preflight`, `survey` and `programs` use it.
 //!
-//! Effects: starts a thread for each operation.
+//! Effects: starts a thread for each operation, or one for all operations of a [`Worker`].
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -58,9 +58,70 @@ pub fn block_on<T: Send + 'static>(
     spawn(run).wait(deadline).flatten()
 }
 
+/// One thread for an operation that is repeated and may hang. It ends when this value is dropped.
+#[derive(Debug, Default)]
+pub struct Worker(Option<mpsc::Sender<Box<dyn FnOnce() + Send>>>);
+
+impl Worker {
+    /// Runs `operation` after the earlier ones.
+    pub fn spawn<T: Send + 'static>(&mut self, operation: impl FnOnce() -> T + Send + 'static) -> Pending<T> {
+        let (sender, result) = mpsc::channel();
+        let mut job: Box<dyn FnOnce() + Send> = Box::new(move || drop(sender.send(operation())));
+        if let Some(jobs) = &self.0 {
+            match jobs.send(job) {
+                Ok(()) => return Pending(Some(result)),
+                Err(mpsc::SendError(unsent)) => job = unsent, // the thread has panicked
+            }
+        }
+        let (jobs, queue) = mpsc::channel();
+        let work = move || std::iter::once(job).chain(queue).for_each(|job| job());
+        self.0 = thread::Builder::new().name("worker".into()).spawn(work).ok().map(|_| jobs);
+        Pending(Some(result))
+    }
+
+    /// `false` if the last operation got no thread.
+    pub fn has_thread(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
+impl<T: Send + 'static> Pending<T> {
+    /// The result of a task on the caller's event loop.
+    pub fn of_task(task: impl Future<Output = T> + Send + 'static) -> Pending<T> {
+        let (sender, result) = mpsc::channel();
+        tokio::spawn(async move { drop(sender.send(task.await)) });
+        Pending(Some(result))
+    }
+}
+
 impl<T> Pending<T> {
+    /// Whether the operation has neither finished nor failed. Drops its result.
+    pub fn is_running(&self) -> bool {
+        self.0.as_ref().is_some_and(|result| matches!(result.try_recv(), Err(mpsc::TryRecvError::Empty)))
+    }
+
     /// The result; `None` if the operation has not finished by `deadline`.
     pub fn wait(&self, deadline: Deadline) -> Option<T> {
         self.0.as_ref()?.recv_timeout(deadline.left()).ok()
+    }
+}
+
+#[cfg(test)]
+mod worker_tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_worker_keeps_its_thread_and_replaces_it_after_a_panic() {
+        let mut worker = Worker::default();
+        let thread_of = |worker: &mut Worker| {
+            worker.spawn(|| thread::current().id()).wait(Deadline::after(Duration::from_secs(60)))
+        };
+        let first = thread_of(&mut worker).expect("a thread");
+        assert_eq!(thread_of(&mut worker), Some(first));
+        worker.spawn(|| std::panic::resume_unwind(Box::new(())));
+        // An operation that was queued behind the panic has no result.
+        assert!((0..100).find_map(|_| thread_of(&mut worker)).is_some_and(|next| next != first));
     }
 }

@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{DeviceActivity, ProcessState};
 use crate::supervisor::policy::PROGRESS_BYTES;
 
-use super::background::spawn;
+use super::background::{Worker, spawn};
 use super::deadline::Deadline;
 use super::process_counters::{self, ProcessCounters};
 use super::processes::set_own_name;
@@ -264,7 +264,7 @@ pub fn serve() {
     answer(io::stdin().lock(), io::stdout(), |path| Ok(fs::metadata(path)?.dev()), write);
 }
 
-/// Writes to each directory that is requested, on a thread of its own.
+/// Writes to each directory that is requested. Each directory has a thread.
 fn answer(
     requests: impl BufRead,
     replies: impl Write + Send + 'static,
@@ -272,9 +272,10 @@ fn answer(
     write: fn(&Path) -> io::Result<()>,
 ) {
     let replies = Arc::new(Mutex::new(replies));
+    let mut workers = BTreeMap::<PathBuf, Worker>::new();
     for path in requests.lines().map_while(|line| serde_json::from_str::<PathBuf>(&line.ok()?).ok()) {
-        let replies = Arc::clone(&replies);
-        let probe = move || {
+        let (replies, worker) = (Arc::clone(&replies), workers.entry(path.clone()).or_default());
+        worker.spawn(move || {
             let report =
                 |step| drop(send(&mut *replies.lock().unwrap_or_else(PoisonError::into_inner), &(&path, step)));
             report(Step::Begun);
@@ -282,8 +283,8 @@ fn answer(
             let _ = device(&path).map(|device| report(Step::Device(device)));
             let _ = write(&path);
             report(Step::Ended);
-        };
-        if thread::Builder::new().spawn(probe).is_err() {
+        });
+        if !worker.has_thread() {
             return; // the next probe starts another child
         }
     }

@@ -42,8 +42,9 @@ const TASKS_LIMIT: Duration = Duration::from_secs(2);
 /// Maximum number of threads for blocking work, started on demand: two spawns, two preflight checks, the counters of
 /// two JVMs, the probe of the disks, and three child processes.
 const BLOCKING_THREADS: usize = 10;
-/// A blocking thread without work exits after this time, so an idle node has none.
-const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// A blocking thread without work exits after this time. That is longer than the pauses of an idle node, which
+/// therefore starts none.
+const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(25);
 
 /// Runs the node of `plan` until it has stopped on request, or until another program version replaces this one.
 pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd, StartError> {

@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,15 +19,22 @@ use crate::plan::{Plan, properties};
 /// How long one probe waits for the writes. A healthy disk needs milliseconds.
 const WRITE_LIMIT: Duration = Duration::from_millis(250);
 
+/// The directories of each JVM, by its role and pid.
+pub(super) type Directories = HashMap<(Role, i32), Vec<PathBuf>>;
+
 /// The directories of the `running` services, each with its pid, in which a write is pending. The broker no longer uses
 /// those that are `offline`. Blocks.
 pub(super) fn pending(
     disks: &Disks,
-    plan: &Plan,
+    (plan, known): (&Plan, &mut Directories),
     running: &[(Role, i32)],
     offline: &[PathBuf],
 ) -> Vec<StalledDirectory> {
-    let used = running.iter().flat_map(|jvm| directories(plan, jvm.0).into_iter().map(|path| (*jvm, path)));
+    known.retain(|jvm, _| running.contains(jvm));
+    for jvm in running {
+        known.entry(*jvm).or_insert_with(|| directories(plan, jvm.0));
+    }
+    let used = running.iter().flat_map(|jvm| known[jvm].iter().map(|path| (*jvm, path.clone())));
     let used: Vec<((Role, i32), PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
     let pending = disks.probe(&used.iter().map(|((_, pid), path)| (path.clone(), *pid)).collect(), WRITE_LIMIT);
     let stalled = used.into_iter().filter_map(|((role, _), path)| {

@@ -9,13 +9,13 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::checks::data_directories;
 use crate::config::Config;
 use crate::jvm::pending::{Comparison, compare};
 use crate::logs::lock;
+use crate::machine::background::{Pending, Worker};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::load_in_phase;
@@ -40,7 +40,9 @@ pub(super) struct Facts {
     compared: Option<Pids>,
     stamps: Arc<Mutex<Stamps>>,
     due: Option<Deadline>,
-    thread: Option<JoinHandle<()>>,
+    /// Not a thread of the runtime: the supervisor would wait for that when it exits.
+    worker: Worker,
+    look: Option<Pending<()>>,
 }
 
 impl Facts {
@@ -54,7 +56,7 @@ impl Facts {
     pub(super) fn refresh(&mut self, jvm: Option<i32>, pids: Pids, plan: &Arc<Plan>) {
         let new_jvm = jvm.filter(|_| self.current(jvm).kafka_release.is_none());
         let (is_due, are_new) = (self.due.is_none_or(Deadline::is_over), self.compared != Some(pids));
-        if (new_jvm.is_none() && !is_due && !are_new) || self.thread.as_ref().is_some_and(|it| !it.is_finished()) {
+        if (new_jvm.is_none() && !is_due && !are_new) || self.look.as_ref().is_some_and(Pending::is_running) {
             return;
         }
         if is_due {
@@ -81,8 +83,7 @@ impl Facts {
                 facts.log_dirs = disks.iter().filter(is_log_dir).map(disk_facts).collect();
             }
         };
-        // Not a thread of the runtime: the supervisor would wait for it when it exits.
-        self.thread = thread::Builder::new().name("facts".to_owned()).spawn(measure).ok();
+        self.look = Some(self.worker.spawn(measure));
     }
 }
 
@@ -159,7 +160,10 @@ mod tests {
         let (jvm, mut facts) = (i32::try_from(child.id()).ok(), Facts::default());
         let refresh = |facts: &mut Facts, jvm| {
             facts.refresh(jvm, [None, None, jvm], &plan);
-            facts.thread.take().map(|thread| thread.join().map(|()| facts.current(jvm)).expect("no panic"))
+            facts
+                .look
+                .take()
+                .map(|look| look.wait(Deadline::after(INTERVAL)).map(|()| facts.current(jvm)).expect("no panic"))
         };
         let down = refresh(&mut facts, None).expect("a measurement");
         let (running, again) = (refresh(&mut facts, jvm), refresh(&mut facts, jvm));

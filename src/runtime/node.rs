@@ -319,6 +319,9 @@ impl Node {
     }
 
     fn refresh_voters(&mut self) {
+        if !self.plan.config.this_node().roles.controller && self.plan.config.other_member().is_none() {
+            return;
+        }
         let view = self.supervisor.view(self.reporter.clock.now());
         for text in self.voters.refresh(&view, self.probes.plan()) {
             self.reporter.log(Priority::Error, Some(Role::Controller), text);

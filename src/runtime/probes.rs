@@ -84,6 +84,7 @@ pub struct Probes {
     members: HashMap<Role, (RunId, Arc<Mutex<MemberLiveness>>)>,
     empty_members: HashMap<Role, Arc<Lock<EmptyMember>>>,
     pub disks: Disks,
+    probed: Arc<Lock<disks::Directories>>,
     awaited_turn: Arc<Lock<Option<Instant>>>,
     last_holder: Arc<Lock<LastHolder>>,
     pub directories: FailedDirectories,
@@ -132,6 +133,7 @@ impl Probes {
             members: HashMap::new(),
             empty_members: HashMap::new(),
             disks: Disks::default(),
+            probed: Arc::default(),
             awaited_turn: Arc::default(),
             last_holder: Arc::default(),
             response_times: Arc::new(Lock::new(
@@ -281,7 +283,11 @@ impl Probes {
     /// Starts [`Probe::Disks`] for the services that are `running`, each with its pid.
     pub fn probe_disks(&mut self, running: Vec<(Role, i32)>) {
         let (disks, plan, offline) = (self.disks.clone(), Arc::clone(&self.plan), self.directories.offline());
-        let probe = move || Event::Disks { pending: disks::pending(&disks, &plan, &running, &offline) };
+        let known = Arc::clone(&self.probed);
+        let probe = move || {
+            let known = &mut known.lock().unwrap_or_else(PoisonError::into_inner);
+            Event::Disks { pending: disks::pending(&disks, (&plan, known), &running, &offline) }
+        };
         self.begin_blocking((discriminant(&Probe::Disks), None), probe);
     }
 

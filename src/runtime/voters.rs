@@ -2,13 +2,13 @@
 //! separate quorum, and voters in the metadata log that cannot elect a leader. `node` logs them, and adds them to the
 //! status. No decision depends on them.
 //!
-//! Effects: a thread that asks the controllers, or reads the metadata log and resolves names; the clock.
+//! Effects: a task that asks the controllers; a thread that reads the metadata log and resolves names; the clock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::client::kafka::quorum;
-use crate::machine::background::{Pending, block_on, spawn};
+use crate::machine::background::{Pending, spawn};
 use crate::machine::deadline::Deadline;
 use crate::membership::voters::logged;
 use crate::model::{Role, RunId, WaitReason};
@@ -48,7 +48,7 @@ impl VoterFaults {
         if let Some((_, in_quorum)) = state.filter(|_| self.due.is_some_and(Deadline::is_over)) {
             self.due = in_quorum.then(|| Deadline::after(self.pause));
             self.pause = (self.pause * 2).min(PAUSES.1);
-            self.look = Some(spawn(move || look(&plan, in_quorum)));
+            self.look = Some(look(plan, in_quorum));
         }
         lines
     }
@@ -72,12 +72,11 @@ fn state(view: &NodeView) -> Option<(RunId, bool)> {
     Some((controller.run?, in_quorum)).filter(|_| in_quorum || view.waiting_for.iter().any(is_quorum))
 }
 
-/// Blocks.
-fn look(plan: &Plan, in_quorum: bool) -> Vec<WaitReason> {
-    let config = plan.config_of(Role::Controller).clone();
+fn look(plan: Arc<Plan>, in_quorum: bool) -> Pending<Vec<WaitReason>> {
     if !in_quorum {
-        return logged::obstacles(&config);
+        return spawn(move || logged::obstacles(plan.config_of(Role::Controller)));
     }
-    let ask = async move || quorum::separate(&config, PROBE_LIMIT).await;
-    block_on(Deadline::after(PROBE_LIMIT), ask).flatten().into_iter().collect()
+    Pending::of_task(
+        async move { Vec::from_iter(quorum::separate(plan.config_of(Role::Controller), PROBE_LIMIT).await) },
+    )
 }

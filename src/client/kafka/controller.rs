@@ -1,5 +1,5 @@
-//! The connection to one KRaft controller, for `quorum`. With TLS or SASL it stays open between requests, because a
-//! handshake for each probe would cost both sides many times as much as the probe.
+//! The connection to one KRaft controller, for `quorum`. It stays open between requests, because a new one for each
+//! probe would cost both sides more than the probe; with TLS or SASL many times as much.
 //!
 //! Absent on purpose: the requests themselves (`quorum`), and the caller's time limit.
 //!
@@ -125,9 +125,7 @@ impl Controller {
 
     async fn send_on(&self, mut link: Link, request: &[u8]) -> Result<Vec<u8>, Failure> {
         let reply = exchange(&mut link, request, REPLY_CAP).await?;
-        if self.connector.is_secured() {
-            *self.idle() = Some(link);
-        }
+        *self.idle() = Some(link);
         Ok(reply)
     }
 
