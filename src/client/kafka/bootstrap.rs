@@ -3,12 +3,13 @@
 //! While a rolling restart changes the listeners of the brokers, some have the addresses that this node knows and some
 //! do not, and a broker lists only those brokers that have the listener on which it is asked.
 //!
-//! Effects: connects to brokers and to ZooKeeper; the clock for time limits.
+//! Effects: connects to brokers and to ZooKeeper; the clock for time limits; a random order.
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 use crate::client::connection::connector::Connector;
 use crate::client::zookeeper::session::ZooKeeperSession;
@@ -17,7 +18,12 @@ use crate::machine::deadline::Deadline;
 use crate::model::Role;
 
 use super::broker::BrokerClient;
-use super::quorum::{self, Controller};
+use super::quorum::{self, Controller, QuorumSeen};
+
+/// Further brokers are tried if none has responded for this time. A handshake and a login usually take much less.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// A short time limit has room for this many head starts, which is enough to try 63 brokers.
+const ROUNDS: u32 = 6;
 
 /// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one,
 /// then at the other addresses that they may have. A KRaft broker may have old metadata. The error names the brokers
@@ -69,7 +75,10 @@ async fn connect_at(
     };
     for is_own in [false, true] {
         let nodes = nodes.iter().filter(|node| (node.name == config.this_node().name) == is_own);
-        let addresses = nodes.filter_map(|node| address(node)).collect();
+        let mut addresses: Vec<String> = nodes.filter_map(|node| address(node)).collect();
+        // In a fixed order, one broker would get all requests, also if it is slow or has old metadata.
+        let random = RandomState::new();
+        addresses.sort_by_key(|address| random.hash_one(address));
         if let Some(client) = first(&connector, addresses, limit, errors).await {
             return Some(client);
         }
@@ -95,26 +104,38 @@ async fn connect_at(
     first(&connector, addresses, patience(deadline), errors).await
 }
 
-/// Connects to all `addresses` at once, and returns the first connection.
+/// The first connection to one of `addresses`, within `limit`. They are tried in their order: one at first, another for
+/// each that fails, and twice as many as before after each [`HEAD_START`]. A slow broker can still be the first.
 async fn first(
     connector: &Connector,
     addresses: Vec<String>,
     limit: Duration,
     errors: &mut Vec<String>,
 ) -> Option<BrokerClient> {
-    let mut connections = JoinSet::new();
-    for address in addresses {
-        let mut client = connector.client(address);
-        connections.spawn(async move { client.connect(limit).await.map(|()| client) });
-    }
-    while let Some(answer) = connections.join_next().await {
+    let (deadline, head_start) = (Deadline::after(limit), HEAD_START.min(limit / ROUNDS));
+    let (mut untried, mut connections) = (addresses.into_iter(), JoinSet::new());
+    let (mut round, mut round_ends, mut due) = (1_usize, Deadline::after(head_start), 1);
+    loop {
+        for address in untried.by_ref().take(due) {
+            let (mut client, limit) = (connector.client(address), deadline.left());
+            connections.spawn(async move { client.connect(limit).await.map(|()| client) });
+        }
+        let answer = match untried.len() {
+            0 => Ok(connections.join_next().await),
+            _ => timeout_at(round_ends.into(), connections.join_next()).await,
+        };
+        due = 1;
         match answer {
-            Ok(Ok(client)) => return Some(client),
-            Ok(Err(error)) => errors.push(error.to_string()),
-            Err(error) => errors.push(error.to_string()),
+            Ok(None) => return None,
+            Ok(Some(Ok(Ok(client)))) => return Some(client),
+            Ok(Some(Ok(Err(error)))) => errors.push(error.to_string()),
+            Ok(Some(Err(error))) => errors.push(error.to_string()),
+            Err(_) => {
+                (round, round_ends) = (round.saturating_mul(2), Deadline::after(head_start));
+                due = round;
+            }
         }
     }
-    None
 }
 
 /// The remaining time divided by this number is the time limit for the first reply: first for the brokers on other
@@ -134,13 +155,89 @@ pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<Broke
 }
 
 async fn connect_to_fresh(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    // With TLS, this first connection also decrypts the stores.
-    let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
-    let leader = quorum::leader(&Controller::all(config), deadline.left() / divisor).await;
-    let (_, state) =
-        leader.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
+    let state = quorum_state(config, deadline).await.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
     if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
     }
     connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
+}
+
+/// As [`connect`] with KRaft. If that finds no broker, it tries the remaining ones, whose metadata may be old.
+pub(crate) async fn connect_to_freshest(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
+    let state = quorum_state(config, deadline).await;
+    let is_fresh = |node: &Node| state.as_ref().is_some_and(|state| state.is_fresh(node.broker.0));
+    if !config.nodes_with(Role::Kafka).any(is_fresh) {
+        return connect_to_any(config, deadline, |_| true).await;
+    }
+    match connect_to_any(config, deadline, is_fresh).await {
+        Err(error) if !config.nodes_with(Role::Kafka).all(is_fresh) => {
+            connect_to_any(config, deadline, |node| !is_fresh(node)).await.map_err(|_| error)
+        }
+        found => found,
+    }
+}
+
+async fn quorum_state(config: &Config, deadline: Deadline) -> Option<QuorumSeen> {
+    // With TLS, this first connection also decrypts the stores.
+    let divisor = if config.controller.listener.has_tls() { FIRST_REPLY_DIVISOR / 2 } else { FIRST_REPLY_DIVISOR };
+    quorum::leader(&Controller::all(config), deadline.left() / divisor).await.map(|(_, state)| state)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // stand-ins for brokers
+
+    use std::io::{Read, Write};
+    use std::net::TcpListener;
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    /// Brokers that hang: only their kernel accepts connections.
+    fn silent(count: usize) -> (Vec<TcpListener>, Vec<String>) {
+        let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
+        let addresses = listeners.iter().map(|it| it.local_addr().expect("an address").to_string()).collect();
+        (listeners, addresses)
+    }
+
+    /// Lets a broker send `reply` to its first request.
+    fn replies(listener: &TcpListener, reply: &'static [u8]) {
+        let listener = listener.try_clone().expect("the listener");
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a client");
+            let _ = stream.read(&mut [0; 100]).and_then(|_| stream.write_all(reply));
+        });
+    }
+
+    fn contacted(listeners: &[TcpListener]) -> usize {
+        listeners.iter().filter(|it| it.set_nonblocking(true).and_then(|()| it.accept()).is_ok()).count()
+    }
+
+    /// The length, correlation id 1, no error and no APIs.
+    const VERSIONS: &[u8] = &[0, 0, 0, 10, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+
+    #[tokio::test]
+    async fn further_brokers_are_contacted_only_after_a_failure_or_a_wait() {
+        for (broken, hung) in [(0, 0), (4, 0), (0, 1), (1, 2)] {
+            let ((listeners, addresses), mut errors) = (silent(30), Vec::new());
+            let good = broken + hung;
+            listeners[..broken].iter().for_each(|listener| replies(listener, &[]));
+            replies(&listeners[good], VERSIONS);
+            let begun = std::time::Instant::now();
+            let client = first(&Connector::plain(), addresses.clone(), LONG, &mut errors).await.expect("a broker");
+            let rounds = (begun.elapsed().as_millis() / HEAD_START.as_millis()) as u32;
+            assert_eq!((client.address(), errors.len()), (addresses[good].as_str(), broken));
+            let allowed = broken + 2_usize.saturating_pow(rounds + 1) - 1;
+            assert!(good + 1 + contacted(&listeners[good + 1..]) <= allowed, "{broken} broken, {hung} hung");
+            assert!(begun.elapsed() < LONG / 2, "it does not wait for a hung broker");
+        }
+    }
+
+    #[tokio::test]
+    async fn if_all_brokers_hang_each_is_tried_and_named() {
+        let ((_listeners, addresses), mut errors) = (silent(30), Vec::new());
+        assert!(first(&Connector::plain(), addresses, Duration::from_millis(300), &mut errors).await.is_none());
+        assert_eq!(errors.len(), 30, "{errors:?}");
+    }
 }
