@@ -2,8 +2,8 @@
 //! to every call, and returns errors that name the broker and the API. The requests themselves are in `requests`.
 //!
 //! `kafka-protocol` allocates memory by lengths that it reads from the network, so a malicious broker can crash this
-//! process. Therefore it is only used in the process of a command or a child (`runtime::child`), not in the supervisor,
-//! whose probes use `wire`.
+//! process. Therefore the supervisor itself sends only requests whose replies `shapes` checks first. All others are
+//! for the process of a command or a child (`runtime::child`).
 //!
 //! Effects: TCP connections to brokers.
 
@@ -21,6 +21,8 @@ use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::dial::{Link, NoConnection};
 use crate::client::connection::wire::{Failure, exchange};
 use crate::model::RIGHTS;
+
+use super::shapes;
 
 /// Longer replies are refused. The metadata of 10,000 partitions with three replicas takes half a MiB.
 const MAX_REPLY: i32 = 16 * 1024 * 1024;
@@ -96,7 +98,7 @@ impl KafkaError {
 }
 
 /// A client for one broker. It connects at the first call, and again after a call that failed because of the
-/// connection.
+/// connection, or before its login expires.
 #[derive(Debug)]
 pub struct BrokerClient {
     address: String,
@@ -193,7 +195,7 @@ impl BrokerClient {
     }
 
     async fn connected(&mut self) -> Result<Connection, KafkaErrorKind> {
-        if let Some(connection) = self.connection.take() {
+        if let Some(connection) = self.connection.take().filter(|connection| !connection.link.is_outdated()) {
             return Ok(connection);
         }
         let mut link = self.connector.connect(&self.address, self.target).await?;
@@ -228,7 +230,10 @@ impl BrokerClient {
         let mut answer = Bytes::from(exchange(link, &frame, MAX_REPLY).await?).split_off(4);
         let header = ResponseHeader::decode(&mut answer, A::header_version(version)).map_err(invalid)?;
         match header.correlation_id {
-            got if got == self.correlation => A::decode(&mut answer, version).map_err(invalid),
+            got if got == self.correlation => {
+                shapes::check_reply(key, version, &answer).map_err(invalid)?;
+                A::decode(&mut answer, version).map_err(invalid)
+            }
             got => Err(invalid(format!(
                 "the reply has the correlation id {got} instead of {}; check which process listens on this port",
                 self.correlation

@@ -2,7 +2,8 @@
 //!
 //! There are two clients. Commands and child processes use `broker` and `requests`, which are built on the crate
 //! kafka-protocol. That crate allocates memory by lengths from the network, so the supervisor itself uses `prober`,
-//! `quorum` and `hidden`, which read replies field by field.
+//! `quorum` and `hidden`, which read replies field by field. For the shared topic it uses `broker` too, but only for
+//! replies that `shapes` checks.
 
 pub(crate) mod bootstrap;
 pub mod broker;
@@ -18,4 +19,5 @@ pub mod replicas;
 pub mod requests;
 pub mod rights;
 pub mod settings;
+mod shapes;
 pub(crate) mod voters;

@@ -37,6 +37,7 @@ use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::compression::Codec;
 use super::replicas::PartitionId;
 use super::settings::{Alteration, Resource};
+use super::shapes;
 
 /// Since v4, a Metadata request can forbid the broker to create the topics it names.
 const METADATA: Api = (ApiKey::Metadata, 4, 8);
@@ -71,6 +72,8 @@ const FETCH_BYTES: i32 = 1024 * 1024;
 const LIST_OFFSETS: Api = (ApiKey::ListOffsets, 1, 5);
 /// ListOffsets: the offset after the last record that consumers can read.
 const LATEST: i64 = -1;
+/// ListOffsets: the first offset that can be read.
+const EARLIEST: i64 = -2;
 
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMetadata {
@@ -99,7 +102,7 @@ pub struct NewTopic<'a> {
     pub name: &'a str,
     pub partitions: i32,
     pub replicas: i16,
-    pub configs: &'a [(&'static str, &'static str)],
+    pub configs: &'a [(&'static str, &'a str)],
 }
 
 /// Without this setting, the partition leader compresses each batch with the broker's own `compression.type`, and
@@ -178,7 +181,7 @@ impl BrokerClient {
 
     pub async fn create_topic(&mut self, topic: &NewTopic<'_>, limit: Duration) -> Result<(), KafkaError> {
         let configs = topic.configs.iter().map(|(name, value)| {
-            let value = Some(StrBytes::from_static_str(value));
+            let value = Some(StrBytes::from_string((*value).to_owned()));
             CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name)).with_value(value)
         });
         let creatable = CreatableTopic::default()
@@ -388,6 +391,7 @@ impl BrokerClient {
             if is_compressed(&batch) {
                 continue;
             }
+            shapes::check_batch(&batch).map_err(|why| self.error(FETCH, KafkaErrorKind::Invalid(why.to_owned())))?;
             let appended = batch.get(LATEST_TIME).and_then(|time| Some(i64::from_be_bytes(time.try_into().ok()?)));
             let set = RecordBatchDecoder::decode(&mut batch);
             for record in set.map_err(|error| self.error(FETCH, KafkaErrorKind::Invalid(error.to_string())))?.records {
@@ -407,7 +411,21 @@ impl BrokerClient {
 
     /// The offset after the last record of a partition that this broker leads.
     pub async fn end_offset(&mut self, topic: &str, partition: i32, limit: Duration) -> Result<i64, KafkaError> {
-        let wanted = vec![ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(LATEST)];
+        self.offset(topic, partition, LATEST, limit).await
+    }
+
+    /// The first offset of a partition that this broker leads.
+    pub(crate) async fn start_offset(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        limit: Duration,
+    ) -> Result<i64, KafkaError> {
+        self.offset(topic, partition, EARLIEST, limit).await
+    }
+
+    async fn offset(&mut self, topic: &str, partition: i32, which: i64, limit: Duration) -> Result<i64, KafkaError> {
+        let wanted = vec![ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(which)];
         let request = api::ListOffsetsRequest::default()
             .with_replica_id(CONSUMER.into())
             .with_topics(vec![ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(wanted)]);
@@ -500,7 +518,7 @@ fn batch(records: &[KeyValue]) -> Result<Bytes, String> {
 
 /// Byte positions in a record batch: the checksum of all bytes after it, and the first record.
 const CHECKSUM: Range<usize> = 17..21;
-const FIRST_RECORD: usize = 61;
+pub(super) const FIRST_RECORD: usize = 61;
 
 /// The uncompressed batch `plain` in the format of `codec`.
 fn compressed(plain: &[u8], codec: Codec) -> Option<Bytes> {
@@ -527,6 +545,17 @@ mod tests {
             let whole = first_batch(&mut rest).expect("complete");
             assert!(rest.is_empty() && is_compressed(&whole), "{codec}");
             assert_eq!(whole[CHECKSUM], crc(CASTAGNOLI, &whole[CHECKSUM.end..]).to_be_bytes());
+        }
+    }
+
+    #[test]
+    fn a_batch_that_announces_more_records_or_headers_than_it_has_is_refused() {
+        let plain = batch(&[(b"a".to_vec(), vec![7; 300]), (b"b".to_vec(), Vec::new())]).expect("a batch").to_vec();
+        assert_eq!(shapes::check_batch(&plain), Ok(()));
+        for at in [FIRST_RECORD - 4, plain.len() - 1] {
+            let mut lying = plain.clone();
+            lying[at] = 0x7e;
+            assert!(shapes::check_batch(&lying).is_err(), "byte {at}");
         }
     }
 
