@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::cluster::documents::json::{self, ParseError, check_name};
 use crate::cluster::documents::presence::OnlineNode;
@@ -58,7 +58,20 @@ pub struct ApplyDoc {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
     pub id: String,
+    #[serde(serialize_with = "without_defaults")]
     pub reports: Vec<NodeReport>,
+}
+
+/// Leaves out the fields that every reader fills in, because each answer writes all earlier ones again.
+fn without_defaults<S: Serializer>(reports: &[NodeReport], serializer: S) -> Result<S::Ok, S::Error> {
+    let fields = |report: &NodeReport| serde_json::to_value(report).unwrap_or_default();
+    let defaults = fields(&NodeReport::default());
+    serializer.collect_seq(reports.iter().map(fields).map(|mut report| {
+        if let Some(fields) = report.as_object_mut() {
+            fields.retain(|name, value| defaults.get(name) != Some(&*value));
+        }
+        report
+    }))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
