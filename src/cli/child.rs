@@ -63,8 +63,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         Request::Failover => Ok(Reply::Failover(check_failover(config, &store, limit).await)),
         Request::Shared { life, request } => {
             let reply = fulfil(config, &store, life, request, limit).await;
-            let brokers = if let Store::Topic(topic) = &store { topic.brokers() } else { Default::default() };
-            reply.map(|reply| Reply::Shared(reply, brokers))
+            reply.map(|reply| Reply::Shared(reply, store.brokers()))
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::ReadCluster => {

@@ -26,7 +26,7 @@ use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, WorkTask};
 use crate::workflow::worker::Outcome;
 
-use super::share::{SharedReply, SharedRequest};
+use super::share::{SharedReply, SharedRequest, TOPIC_LIMIT};
 
 /// The hidden command of the child.
 const COMMAND: &str = "child";
@@ -40,7 +40,7 @@ pub enum Request {
     Safety { powers_off: bool, limit: Duration },
     /// Check whether other brokers can take over from this node's broker.
     Failover,
-    /// Read or change the shared documents in the topic. `life` identifies the supervisor's process.
+    /// Change the shared documents in the topic, or read them during a migration. `life` identifies the supervisor's process.
     Shared { life: String, request: SharedRequest },
     /// Move leaders back to the preferred replicas.
     Elect,
@@ -87,7 +87,7 @@ impl Request {
             Request::Safety { limit, .. } => *limit,
             // The answer about the restart token is valid only for two seconds after the request.
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
-            Request::Shared { .. } => Duration::from_secs(4),
+            Request::Shared { .. } => TOPIC_LIMIT,
             // With the margin, less than the time after which the supervisor takes the answer for lost.
             Request::Failover => Duration::from_secs(8),
             // If partitions are left after this time, the supervisor asks again.
@@ -124,7 +124,8 @@ impl Child {
         self.origin.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remember(&self, seen: BTreeMap<i32, String>) {
+    /// Notes the addresses of brokers for later children, commands and supervisors.
+    pub(super) fn remember(&self, seen: BTreeMap<i32, String>) {
         let before = self.origin().running.brokers.clone();
         let (brokers, state_dir) = (self.change_running(|it| it.brokers.extend(seen)).brokers, self.state_dir.clone());
         if brokers != before {

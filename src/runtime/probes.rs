@@ -24,6 +24,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::Store;
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::empty_member::{EmptyMember, Format};
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
@@ -49,7 +50,7 @@ use super::directories::FailedDirectories;
 use super::disks;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
-use super::share::SharedDocuments;
+use super::share::{SharedDocuments, topic_of};
 use super::turns::LastHolder;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
@@ -68,6 +69,7 @@ pub struct Probes {
     /// The session that owns this node's presence (its status for the other nodes) and the restart token (the
     /// permission to restart a hung service).
     session: Arc<ZooKeeperSession>,
+    topic: Option<Arc<Store>>,
     /// The KRaft controllers, if the broker uses them.
     controllers: Option<Arc<Controllers>>,
     /// The KRaft controllers, if the broker does not use them yet, but this node already has one.
@@ -120,6 +122,7 @@ impl Probes {
             to_zookeeper,
             identity: NodeIdentity::here(config, life).map(Arc::new),
             session: Arc::new(ZooKeeperSession::of(config.with_zookeeper().unwrap_or(config))),
+            topic: topic_of(config),
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),
             check,
@@ -162,7 +165,7 @@ impl Probes {
         }
         (self.other_voters, self.to_zookeeper, self.machines) = (new.other_voters, new.to_zookeeper, new.machines);
         (self.controllers, self.new_controllers) = (new.controllers, new.new_controllers);
-        (self.plan, self.certificates) = (new.plan, new.certificates);
+        (self.plan, self.certificates, self.topic) = (new.plan, new.certificates, new.topic);
     }
 
     /// The plan as the JVMs run with it.
@@ -237,7 +240,7 @@ impl Probes {
             | Probe::Unlock { .. }
             | Probe::RecordStep { .. }
             | Probe::Token { .. } => {
-                // In a cluster without ZooKeeper a child process sends the request, and has its own time limit.
+                // A request to the topic has its own time limit.
                 let documents = self.shared_documents();
                 self.begin(kind, late.filter(|_| documents.session.is_some()), documents.answer(probe));
             }
@@ -297,6 +300,7 @@ impl Probes {
         SharedDocuments {
             plan,
             session,
+            topic: self.topic.clone(),
             identity,
             child: self.child.clone(),
             check: Arc::clone(&self.check),

@@ -1,8 +1,8 @@
 //! Requests of the supervisor to the shared documents: maintenance lock, restart token (the permission to restart a
 //! hung service), rolling restart, cluster stop and presence (a node's status for the other nodes). `probes` calls this
-//! module. With ZooKeeper the supervisor sends the requests through its own session. In a cluster without ZooKeeper a
-//! child process of this program does so (`child`), because the client of the Kafka protocol allocates memory by
-//! lengths that it reads from the network.
+//! module. With ZooKeeper the supervisor sends the requests through its own session. In a cluster without ZooKeeper it
+//! keeps connections to the topic for the regular exchange. The rare changes run in a child process (`child`), which
+//! finds the leaders afresh.
 //!
 //! Effects: queries ZooKeeper or brokers; starts a process and waits for it; writes the release that an upgrade has
 //! chosen; reads the clock.
@@ -15,11 +15,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::cluster::watch::questions::OTHER_REPLY;
 use crate::config::Config;
 use crate::machine::node_release::{chosen_file, chosen_release};
@@ -38,6 +38,8 @@ use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
 use super::turns::{FENCINGS, LastHolder, RESTARTS};
 
+/// The time limit of a request to the topic.
+pub(super) const TOPIC_LIMIT: Duration = Duration::from_secs(4);
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
@@ -109,6 +111,8 @@ pub(super) struct SharedDocuments {
     pub plan: Arc<Plan>,
     /// The session that holds this node's presence and the restart token; `None` if the cluster has no ZooKeeper.
     pub session: Option<Arc<ZooKeeperSession>>,
+    /// The store of a cluster without ZooKeeper, with its connections and what it has read.
+    pub topic: Option<Arc<Store>>,
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
     pub child: Child,
@@ -230,10 +234,25 @@ impl SharedDocuments {
                 return Ok(reply);
             }
         }
+        if let (Some(store), SharedRequest::Exchange(_)) = (&self.topic, &request) {
+            let sent = request.send(store, &self.plan.config, self.identity.as_deref(), TOPIC_LIMIT);
+            let reply = timeout(PROBE_LIMIT, sent).await.map_err(|_| "no response in time".to_owned())?;
+            self.child.remember(store.brokers());
+            if matches!(reply, Ok(SharedReply::State(SharedOutcome::Seen(_)))) {
+                let store = Arc::clone(store);
+                tokio::spawn(async move { store.maintain(REQUEST_TIMEOUT).await });
+            }
+            return reply;
+        }
         let life = self.identity.as_ref().map(|identity| identity.life.clone()).unwrap_or_default();
         let child = self.child.clone();
         spawn_blocking(move || child.shared(life, request)).await.map_err(|error| error.to_string())?
     }
+}
+
+/// The value of [`SharedDocuments::topic`]. It connects at the first request.
+pub(super) fn topic_of(config: &Config) -> Option<Arc<Store>> {
+    config.with_live_zookeeper().is_none().then(|| Arc::new(Store::of(config)))
 }
 
 /// Why `reply` is not the one that was asked for.

@@ -21,6 +21,7 @@ mod placement;
 mod plan;
 mod recorded;
 mod safety;
+mod shared_topic;
 mod signatures;
 mod states;
 mod tidy;

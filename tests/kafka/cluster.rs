@@ -8,6 +8,7 @@ mod kraft;
 mod long;
 #[path = "../support/terminal.rs"]
 mod pseudo_terminal;
+mod rest;
 mod single;
 mod terminal;
 

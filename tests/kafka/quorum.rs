@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
+use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::store::Store;
 use kafka_node::cluster::store::repair::Resettable;
@@ -229,6 +230,32 @@ async fn documents_are_shared_in_a_topic() {
         "\"x\""
     );
     assert_eq!(exchange(&two, second).await.lock, LockSeen::Free);
+    assert_eq!(exchange(&two, second).await.witnesses.iter().map(|it| &it.node).collect::<Vec<_>>(), [first]);
+
+    // The topic of 0.3.0, with a setting of an operator.
+    let resource = Resource::Topic(TOPIC.to_owned());
+    let values = [("segment.bytes", None), ("delete.retention.ms", Some("5".to_owned()))].into();
+    client.alter(&[Alteration { resource: resource.clone(), values }], LIMIT).await.expect("changed");
+    let mut stored = async |segment: Option<&str>| {
+        let levels = client.settings(std::slice::from_ref(&resource), &[], LIMIT).await.ok()?.pop()?;
+        Some(levels.topic).filter(|stored| stored.get("segment.bytes").map(String::as_str) == segment)
+    };
+    until("no segment.bytes", async || stored(None).await).await;
+    one.maintain(LIMIT).await;
+    let corrected = until("small segments", async || stored(Some("1048576")).await).await;
+    assert_eq!([&corrected["delete.retention.ms"], &corrected["flush.messages"]], ["5", "1"]);
+
+    // A reader forgets what it has read of a deleted topic, whether the new one is shorter or longer.
+    for records in [0, 500] {
+        one.order_cluster_stop("ops", "a test", LIMIT).await.expect("an order");
+        assert!(exchange(&two, second).await.cluster_stop.is_some());
+        client.delete_topic(TOPIC, LIMIT).await.expect("deleted");
+        until("no topic", async || client.partitions(TOPIC, LIMIT).await.ok()?.is_none().then_some(())).await;
+        assert_eq!(store(first).withdraw_cluster_stop(4 * LIMIT).await, Ok(false));
+        client.produce(TOPIC, 0, &vec![(b".now".to_vec(), Vec::new()); records + 1], LIMIT).await.expect("written");
+        until("presences", async || store(first).presences(LIMIT).await.ok()).await;
+        assert_eq!(exchange(&two, second).await.cluster_stop, None, "{records} records");
+    }
 }
 
 #[test]

@@ -248,7 +248,7 @@ pub const VOTE_INTERVAL: Duration = Duration::from_secs(1);
 pub const VOTE_LIMIT: Duration = Duration::from_secs(30);
 /// Time between reads of the documents that the supervisors of the cluster share.
 pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
-/// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read starts a process.
+/// Replaces [`SHARED_INTERVAL`] in KRaft mode, where the documents are in a Kafka topic and each read writes to it.
 /// While another node holds the lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is
 /// likely soon.
 pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);

@@ -25,8 +25,9 @@ pub(crate) mod topic;
 pub(crate) mod watchdog;
 pub(crate) mod znodes;
 
-pub use kafka_node_core::cluster::store::claims;
+pub use kafka_node_core::cluster::store::{claims, presences, tail, topic_settings};
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -85,7 +86,7 @@ pub(crate) struct FollowedDocuments {
     pub upgrade: Document,
     pub apply: Document,
     pub watchdog: Document,
-    /// The presences of the other nodes, if this node needs their reports.
+    /// The presences of the other nodes that are online. With ZooKeeper only if this node needs their reports.
     pub others: Vec<(NodeName, Vec<u8>)>,
 }
 
@@ -198,7 +199,6 @@ impl StepError for StoreError {
 #[derive(Debug)]
 pub enum Store {
     ZooKeeper(Arc<ZooKeeperSession>),
-    /// Only for short-lived processes.
     Topic(Topic),
     /// In ZooKeeper until one node has moved the documents to the topic (`handover`). Only for short-lived processes.
     Moving(Arc<ZooKeeperSession>, Topic),
@@ -223,6 +223,19 @@ impl Store {
             Store::ZooKeeper(session) | Store::Moving(session, _) => session.close().await,
             Store::Topic(_) => {}
         }
+    }
+
+    /// Corrects the settings of the topic and creates the one for presences, within `limit`, if it is time to look at
+    /// them again. Only a supervisor does this.
+    pub async fn maintain(&self, limit: Duration) {
+        if let Store::Topic(topic) = self {
+            topic.maintain(limit).await;
+        }
+    }
+
+    /// The `host:port` of each broker that the last request to the topic has seen, by its id.
+    pub fn brokers(&self) -> BTreeMap<i32, String> {
+        if let Store::Topic(topic) = self { topic.brokers() } else { BTreeMap::new() }
     }
 
     /// Whether the documents are in the topic, as far as earlier requests have found out.

@@ -1,78 +1,66 @@
 //! Stores the shared documents (maintenance lock and others) for `store` in a cluster without ZooKeeper, in a compacted
-//! topic. Its first partition is the log of changes that `cluster::store::claims` evaluates; its second partition
-//! contains the state that each supervisor publishes (its "presence").
+//! topic. Its first partition is the log of changes that `cluster::store::claims` evaluates. The state that each
+//! supervisor publishes (its "presence") is in a second topic, or else in the second partition (`online`).
 //!
-//! The first node that does not find the topic creates it. All in-sync replicas, which are a majority, write each
-//! record to disk. So a written record is permanent, and a former leader that does not know about its successor cannot
-//! confirm a write. All ages are by the clock of the partition leader.
+//! The first node that does not find the topic creates it (`upkeep`). All in-sync replicas, which are a majority, write
+//! each record to disk. So a written record is permanent, and a former leader that does not know about its successor
+//! cannot confirm a write. All ages are by the clock of the partition leader.
 //!
-//! Absent on purpose: a permanent connection. All of this runs in short-lived processes, like everything that uses
-//! `broker`: a supervisor starts a child process for it.
+//! A [`Topic`] keeps its connections (`route`) and what it has read (`log`). The supervisor has one in its own process,
+//! so it may send only requests whose replies `client::kafka::shapes` checks.
 //!
-//! Effects: reads and writes a Kafka topic; the clock for time limits.
+//! Effects: reads and writes Kafka topics; the clock for time limits; random pauses.
+
+mod log;
+mod online;
+mod route;
+mod upkeep;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::sleep;
 
-use crate::client::connection::connector::Connector;
-use crate::client::kafka::bootstrap::{connect, connect_to_any};
-use crate::client::kafka::broker::{BrokerClient, KafkaError};
-use crate::client::kafka::quorum;
-use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
+use crate::client::kafka::broker::KafkaError;
+use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
-use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
-use crate::cluster::documents::json;
-use crate::cluster::documents::presence::{self, OnlineNode, age};
+use crate::cluster::documents::identity::{self, NodeIdentity};
+use crate::cluster::documents::presence::age;
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
-use crate::model::{BrokerId, NodeName, PartitionSeen, Presence, Role};
+use crate::model::Presence;
 
-use super::claims::{Claimed, Claims, Entry};
+use super::claims::{Claimed, Claims};
 use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
+use log::Log;
+use online::Online;
+use route::{Leaders, Route};
 
 pub(crate) const TOPIC: &str = "__kafka_node";
+const PRESENCE_TOPIC: &str = "__kafka_node_presence";
 const DOCUMENTS: i32 = 0;
-const PRESENCES: i32 = 1;
-const MAX_REPLICAS: usize = 3;
 /// The key of a record that is written only to read the log up to it and to learn the current time. No node or document
 /// has this name.
 const NOW: &str = ".now";
 /// The pause between two tries: leaders move, and a new topic is not available at once.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// A supervisor that has written nothing for this long is offline. This is three times the interval between two
-/// presence records.
-const PRESENCE_LASTS: Duration = Duration::from_secs(30);
-/// How many records to read back when looking for presences: several times what the nodes of a large cluster write
-/// within [`PRESENCE_LASTS`].
-const RECENT: i64 = 500;
+/// The pause doubles up to this, because each try that loses against another node has written a whole document.
+const LONGEST_PAUSE: Duration = Duration::from_millis(800);
+/// So many tombstones are much smaller than a segment.
+const MOST_TOMBSTONES: usize = 1000;
 /// A restart token that is older has expired: its holder renews it every few minutes, so the holder must have crashed.
 const TOKEN_LASTS: Duration = Duration::from_secs(660);
 
-/// The shared topic of one cluster.
+/// The shared topics of one cluster.
 #[derive(Debug)]
 pub struct Topic {
-    config: Box<Config>,
-    /// The addresses of the brokers in the last metadata.
-    brokers: Mutex<BTreeMap<BrokerId, String>>,
-}
-
-/// The partitions of the topic and their leaders.
-struct Leaders {
-    partitions: Vec<PartitionSeen>,
-    /// All brokers that are registered and not fenced.
-    brokers: BTreeMap<BrokerId, String>,
-    connector: Connector,
-    deadline: Deadline,
-}
-
-/// One partition, with a connection to its leader.
-struct PartitionLog {
-    client: BrokerClient,
-    partition: i32,
-    deadline: Deadline,
+    route: Box<Route>,
+    documents: Box<Log<Claims>>,
+    online: Box<Online>,
+    /// When [`Topic::maintain`] next has to look.
+    upkeep: Mutex<Option<Deadline>>,
 }
 
 impl From<Claimed> for Document {
@@ -90,13 +78,16 @@ impl From<KafkaError> for StoreError {
 
 impl Topic {
     pub fn of(config: &Config) -> Topic {
-        Topic { config: Box::new(config.clone()), brokers: Mutex::default() }
+        Topic {
+            route: Box::new(Route::new(config)),
+            documents: Box::new(Log::new(TOPIC, DOCUMENTS, None)),
+            online: Box::new(Online::new(config)),
+            upkeep: Mutex::default(),
+        }
     }
 
-    /// The `host:port` of each broker that the last request has seen, by its id.
-    pub fn brokers(&self) -> BTreeMap<i32, String> {
-        let brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
-        brokers.iter().map(|(broker, address)| (broker.0, address.clone())).collect()
+    pub(crate) fn brokers(&self) -> BTreeMap<i32, String> {
+        self.route.brokers()
     }
 
     /// After a lost connection or a conflict, this function tries again until `limit`, because leaders move.
@@ -106,14 +97,19 @@ impl Topic {
         path: &str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
-        let (deadline, mut failed) = (Deadline::after(limit), false);
+        let (deadline, mut failed, mut pause) = (Deadline::after(limit), false, RETRY_PAUSE);
         loop {
-            match self.try_to_change(deadline, path, &edit).await {
+            let answer = self.try_to_change(deadline, path, &edit).await;
+            if matches!(answer, Err(StoreError::Failed(_))) {
+                self.route.forget();
+            }
+            match answer {
                 Err(error @ (StoreError::Conflict | StoreError::NotSent(_) | StoreError::Failed(_)))
                     if deadline.left() > RETRY_PAUSE =>
                 {
                     failed |= matches!(error, StoreError::Failed(_));
-                    sleep(RETRY_PAUSE).await;
+                    sleep(scattered(pause.min(deadline.left() / 2))).await;
+                    pause = LONGEST_PAUSE.min(pause * 2);
                 }
                 // An earlier try may have written something, and this try may be refused for that reason.
                 Err(StoreError::Refused(reason) | StoreError::NotSent(reason)) if failed => {
@@ -130,225 +126,130 @@ impl Topic {
         path: &str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
-        let mut log = self.find(deadline).await?.log(DOCUMENTS)?;
+        let leaders = self.find(deadline).await?;
         // A former leader would return an old document, but it cannot confirm this write.
-        let (entries, now) = log.append(NOW, "", 0).await?;
-        let claims = Claims::fold(&entries);
+        let (claims, now) = self.documents.append(&leaders, NOW, "").await?;
         let current = claims.current(path);
         // Kafka has no sessions with which the restart token could expire, so it expires by its age.
         let expired = path == TOKEN && age(now, current.at) >= TOKEN_LASTS;
         let (text, answer) = edit(&if expired { Document::default() } else { current.into() })?;
         let Some(text) = text else { return Ok(answer) };
         let (key, value) = claims.next(path, &identity::nonce().map_err(StoreError::Failed)?, &text);
-        let claims = Claims::fold(&log.append(&key, &value, 0).await?.0);
+        let (claims, _) = self.documents.append(&leaders, &key, &value).await?;
         if !claims.is_current(&key) {
             return Err(StoreError::Conflict);
         }
-        let superseded: Vec<_> = claims.superseded().map(|key| (key.as_bytes().to_vec(), Vec::new())).collect();
+        let superseded: Vec<_> = claims.superseded().take(MOST_TOMBSTONES).map(|key| (key, "")).collect();
         if !superseded.is_empty() {
             // If this fails, the next node that changes a document removes these records.
-            let _ = log.client.produce(TOPIC, DOCUMENTS, &superseded, deadline.left()).await;
+            let _ = self.documents.write(&leaders, &superseded).await;
         }
         Ok(answer)
     }
 
     /// Reads the documents without writing a record first, so they may be old. That is sufficient here: a node that
-    /// bases a decision on them writes first. The reports of other nodes about unreachable machines are not needed:
-    /// controllers fence a silent broker themselves.
+    /// bases a decision on them writes first.
     pub(crate) async fn announce(
         &self,
         me: &NodeIdentity,
         presence: &Presence,
         limit: Duration,
     ) -> Result<FollowedDocuments, StoreError> {
-        let leaders = self.find(Deadline::after(limit)).await?;
-        let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
+        let (deadline, was_kept) = (Deadline::after(limit), self.route.is_proven());
+        match self.try_to_announce(me, presence, deadline).await {
+            // A kept connection may have been closed long ago.
+            Err(StoreError::Failed(_)) if was_kept && deadline.left() > limit / 2 => {
+                self.try_to_announce(me, presence, deadline).await
+            }
+            answer => answer,
+        }
+    }
+
+    async fn try_to_announce(
+        &self,
+        me: &NodeIdentity,
+        presence: &Presence,
+        deadline: Deadline,
+    ) -> Result<FollowedDocuments, StoreError> {
+        let leaders = self.find(deadline).await?;
+        let claims = self.documents.read(&leaders, deadline).await.inspect_err(|_| self.route.forget())?;
         let [lock, roll, cluster_stop, upgrade, apply, watchdog] =
             [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| Document::from(claims.current(path)));
-        match write_presence(&leaders, me, presence).await {
+        let others = match self.online.publish(&leaders, me, presence).await.inspect_err(|_| self.route.forget()) {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
             // fail.
-            Err(error) if cluster_stop.number.is_none() => Err(error),
-            Ok(()) | Err(_) => {
-                Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others: Vec::new() })
-            }
-        }
+            Err(_) if cluster_stop.number.is_some() => Vec::new(),
+            others => others?,
+        };
+        Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others })
     }
 
     /// The restart token, unless it has expired by this machine's clock. It may be outdated.
     pub(crate) async fn last_token(&self, limit: Duration) -> Option<String> {
-        let mut log = self.find(Deadline::after(limit)).await.ok()?.log(DOCUMENTS).ok()?;
-        let token = Claims::fold(&log.read(0, -1).await.ok()?).current(TOKEN);
+        let deadline = Deadline::after(limit);
+        let token = self.documents.read(&self.find(deadline).await.ok()?, deadline).await.ok()?.current(TOKEN);
         let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
         (!token.text.is_empty() && age(now, token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
     /// Before the first takeover the topic does not exist. If this call creates it, it waits for the leaders.
     pub(crate) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
-        let deadline = Deadline::after(limit);
-        match self.try_registered(deadline).await {
-            Err(StoreError::Conflict) => {
-                poll(deadline, RETRY_PAUSE, async || self.try_registered(deadline).await).await
-            }
+        let (deadline, was_kept) = (Deadline::after(limit), self.route.is_proven());
+        let attempt = async || self.try_registered(deadline).await.inspect_err(|_| self.route.forget());
+        match attempt().await {
+            Err(StoreError::Conflict) => poll(deadline, RETRY_PAUSE, attempt).await,
+            Err(StoreError::Failed(_)) if was_kept && deadline.left() > limit / 2 => attempt().await,
             answer => answer,
         }
     }
 
     async fn try_registered(&self, deadline: Deadline) -> Result<Registered, StoreError> {
         let leaders = self.find(deadline).await?;
-        let claims = Claims::fold(&leaders.log(DOCUMENTS)?.read(0, -1).await?);
+        let claims = self.documents.read(&leaders, deadline).await?;
         let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| Document::from(claims.current(path)));
-        let online = match self.online_nodes(&leaders).await {
+        let online = match self.online.nodes(&leaders).await {
             // With an order to stop all nodes the other supervisors do not matter, and too few brokers may be left for
             // a write.
             Err(_) if cluster_stop.number.is_some() => Vec::new(),
             online => online?,
         };
-        Ok(Registered { brokers: leaders.brokers.into_keys().collect(), online, lock, cluster_stop })
+        Ok(Registered { brokers: leaders.metadata.brokers.into_keys().collect(), online, lock, cluster_stop })
     }
 
-    async fn online_nodes(&self, leaders: &Leaders) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
-        let mut log = leaders.log(PRESENCES)?;
-        let recent = log.recent().await?;
-        let (entries, now) = log.append(NOW, "", recent).await?;
-        let mut online = Vec::new();
-        for node in &self.config.nodes {
-            let latest = entries.iter().rev().find(|entry| entry.key == node.name.as_str());
-            if let Some(entry) = latest.filter(|entry| age(now, entry.at) <= PRESENCE_LASTS) {
-                let TopicFields { since, .. } = json::parse(entry.value.as_bytes(), "the presence").unwrap_or_default();
-                let lasting = age(now, since.unwrap_or(entry.at));
-                let parsed = presence::parse(node.name.clone(), entry.value.as_bytes(), lasting);
-                online.push((node.name.clone(), parsed.map(|it| OnlineNode { stored_at: Some(entry.at), ..it })));
+    pub(crate) async fn maintain(&self, limit: Duration) {
+        {
+            let mut due = lock(&self.upkeep);
+            if !due.is_none_or(Deadline::is_over) {
+                return;
             }
+            *due = Some(Deadline::after(upkeep::SOON));
         }
-        Ok(online)
+        if let Ok(leaders) = self.find(Deadline::after(limit)).await
+            && let Ok(next) = upkeep::maintain(&leaders).await
+        {
+            *lock(&self.upkeep) = Some(Deadline::after(next));
+        }
     }
 
     /// Finds the topic. If it does not exist, this function creates it, and the next try finds it.
-    async fn find(&self, deadline: Deadline) -> Result<Leaders, StoreError> {
-        let client = match connect(&self.config, deadline).await {
-            Ok(client) => Ok(client),
-            // Writing to the topic needs no controller, and a broker that does not lead the partition refuses the
-            // write.
-            Err(_) => connect_to_any(&self.config, deadline, |_| true).await,
-        };
-        let mut client = client.map_err(StoreError::NotSent)?;
-        let mut metadata = client.metadata(Some(&[TOPIC]), deadline.left()).await?;
-        self.brokers.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&metadata.brokers);
-        match (metadata.topics.remove(TOPIC), metadata.refused.pop()) {
-            (Some(topic), _) => {
-                let connector = client.connector().clone();
-                Ok(Leaders { partitions: topic.partitions, brokers: metadata.brokers, connector, deadline })
-            }
-            (None, Some((_, error))) if !error.is(Reason::UnknownTopicOrPartition) => Err(error.into()),
-            (None, _) => self.create(&mut client, deadline).await,
+    async fn find(&self, deadline: Deadline) -> Result<Leaders<'_>, StoreError> {
+        let leaders = self.route.leaders(deadline).await?;
+        if leaders.metadata.topics.contains_key(TOPIC) {
+            return Ok(leaders);
         }
-    }
-
-    /// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to
-    /// create the topic.
-    async fn create(&self, client: &mut BrokerClient, deadline: Deadline) -> Result<Leaders, StoreError> {
-        let replicas = self.config.nodes_with(Role::Kafka).take(MAX_REPLICAS).count();
-        let configs = [
-            ("cleanup.policy", "compact"),
-            ("min.insync.replicas", if replicas > 1 { "2" } else { "1" }),
-            ("unclean.leader.election.enable", "false"),
-            ("message.timestamp.type", "LogAppendTime"),
-            UNCOMPRESSED,
-            ("segment.ms", "86400000"),
-            // Kafka acknowledges other records before they are on disk, so a power failure of all nodes would lose the
-            // lock or the plan of an upgrade.
-            ("flush.messages", "1"),
-        ];
-        let replicas = i16::try_from(replicas).unwrap_or(1);
-        let topic = NewTopic { name: TOPIC, partitions: 2, replicas, configs: &configs };
-        match client.create_topic(&topic, deadline.left()).await {
-            Err(error) if error.is(Reason::InvalidReplicationFactor) => {
-                Err(match quorum::separate(&self.config, deadline.left() / 2).await {
-                    Some(reason) => StoreError::Failed(format!("{}: {reason}", reason.code())),
-                    None => error.into(),
-                })
-            }
-            Err(error) if !error.is(Reason::TopicAlreadyExists) => Err(error.into()),
-            Ok(()) | Err(_) => Err(StoreError::Conflict),
+        self.route.forget();
+        match leaders.metadata.refused.iter().find(|(topic, _)| topic == TOPIC) {
+            Some((_, error)) if !error.is(Reason::UnknownTopicOrPartition) => Err(error.clone().into()),
+            Some(_) | None => Err(upkeep::create_documents(&leaders).await),
         }
     }
 }
 
-/// Publishes the presence of this node, and since when it has been the same.
-async fn write_presence(leaders: &Leaders, me: &NodeIdentity, presence: &Presence) -> Result<(), StoreError> {
-    let mut log = leaders.log(PRESENCES)?;
-    let recent = log.recent().await?;
-    let entries = log.read(recent, -1).await?;
-    let latest = entries.last().map_or(0, |entry| entry.at);
-    let previous =
-        entries.iter().rev().find(|entry| entry.key == me.node.as_str() && age(latest, entry.at) <= PRESENCE_LASTS);
-    let previous = previous.map(|entry| (entry.value.as_str(), entry.at));
-    log.write(me.node.as_str(), &identity::presence_record(me, presence, previous)).await?;
-    Ok(())
+/// Between half of `pause` and all of it, so that two nodes that have collided do not collide again.
+fn scattered(pause: Duration) -> Duration {
+    pause * (500 + (RandomState::new().hash_one(()) % 500) as u32) / 1000
 }
 
-impl Leaders {
-    /// Connects to the leader of a partition.
-    fn log(&self, partition: i32) -> Result<PartitionLog, StoreError> {
-        let leader = self.partitions.iter().find(|it| it.index == partition).and_then(|it| it.leader);
-        let address = leader.and_then(|leader| self.brokers.get(&leader)).cloned();
-        let address =
-            address.ok_or_else(|| StoreError::Failed(format!("partition {partition} of {TOPIC} has no leader")))?;
-        Ok(PartitionLog { client: self.connector.client(address), partition, deadline: self.deadline })
-    }
-}
-
-impl PartitionLog {
-    /// The offset from which recent records are read.
-    async fn recent(&mut self) -> Result<i64, KafkaError> {
-        let end = self.client.end_offset(TOPIC, self.partition, self.deadline.left()).await?;
-        Ok((end - RECENT).max(0))
-    }
-
-    /// Appends a record and returns its offset.
-    async fn write(&mut self, key: &str, value: &str) -> Result<i64, KafkaError> {
-        let record = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
-        self.client.produce(TOPIC, self.partition, &[record], self.deadline.left()).await
-    }
-
-    /// Appends a record and reads the log from offset `from` up to this record. Returns the records and the time at
-    /// which the record was appended.
-    async fn append(&mut self, key: &str, value: &str, from: i64) -> Result<(Vec<Entry>, i64), KafkaError> {
-        let offset = self.write(key, value).await?;
-        let entries = self.read(from, offset).await?;
-        let now = entries.iter().rev().find(|entry| entry.key == key).map_or(0, |entry| entry.at);
-        Ok((entries, now))
-    }
-
-    /// Reads from offset `from` to the end of the log, which must be after offset `last`.
-    ///
-    /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could
-    /// not read them either, so it never based a decision on them. If the record at `last` is compressed, this function
-    /// changes the topic so that later records are not.
-    async fn read(&mut self, from: i64, last: i64) -> Result<Vec<Entry>, KafkaError> {
-        let (mut next, mut entries, mut has_last) = (from, Vec::new(), last < from);
-        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        loop {
-            let limit = self.deadline.left();
-            let fetched = self.client.fetch(TOPIC, self.partition, next, Duration::ZERO, limit).await?;
-            let before = next;
-            for ((offset, (key, value)), at) in fetched.records.into_iter().zip(fetched.times) {
-                // The broker always returns whole batches, so the first records may be before the requested offset.
-                if offset >= next {
-                    entries.push(Entry { key: text(key), value: text(value), at });
-                    next = offset + 1;
-                    has_last |= offset == last;
-                }
-            }
-            next = next.max(fetched.next);
-            // If a fetch returns nothing more, this is the end, whatever the high watermark is.
-            if next >= fetched.high_watermark || next == before {
-                if next > last && !has_last {
-                    self.client.leave_uncompressed(TOPIC, self.deadline.left()).await?;
-                }
-                return if next > last && has_last { Ok(entries) } else { Err(self.client.ends_early(TOPIC)) };
-            }
-        }
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -113,10 +113,14 @@ impl Bed {
         self.running[n - 1] = Some(child);
     }
 
+    /// The pid of the supervisor of node `n`.
+    pub fn supervisor(&self, n: usize) -> u32 {
+        self.running[n - 1].as_ref().expect("the node was started").id()
+    }
+
     /// SIGTERM to the supervisor of node `n`.
     pub fn terminate(&self, n: usize) {
-        let pid = self.running[n - 1].as_ref().expect("the node was started").id();
-        signal(pid, nix::sys::signal::Signal::SIGTERM);
+        signal(self.supervisor(n), nix::sys::signal::Signal::SIGTERM);
     }
 
     /// Waits until the supervisor of node `n` has exited.

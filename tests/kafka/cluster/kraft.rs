@@ -5,6 +5,7 @@ use std::fs;
 
 use super::bed::{Bed, QUICK, pid_of, waits_for};
 use super::claims::{race, say};
+use super::rest::rest;
 use super::{JAVA_17, START, STOP, assert_nothing_left, ready};
 use crate::budget;
 
@@ -28,7 +29,7 @@ fn bed(net: &str) -> Bed {
 
 #[test]
 fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_a_lock_and_a_roll_and_stop_cleanly() {
-    budget::take(6, 90);
+    budget::take(6, 160);
     let mut bed = bed("127.0.52");
     fs::write(bed.config().with_file_name("conf.d/settle.toml"), "[reboot]\nsettle = \"1s\"\n").expect("a drop-in");
     bed.start(3);
@@ -51,6 +52,7 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
     assert!(!said.contains("directory-only-copy"), "the other brokers have every partition: {said}");
     fs::remove_file(other_disk).expect("removed");
 
+    rest(&bed);
     let killed = race(&bed);
     let old = pid_of(&before[killed - 1], "kafka");
     let back = bed.until(killed, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != old);

@@ -13,18 +13,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::tail::{Entry, Fold};
+
 /// Written instead of an empty document, because an empty value deletes the key from the log.
 const NOTHING: &str = "null";
-
-/// One record of the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    pub key: String,
-    /// Empty if the key was deleted.
-    pub value: String,
-    /// When the record was appended, in milliseconds since 1970, by the clock of the partition leader.
-    pub at: i64,
-}
 
 /// The current version of a document. Version 0 means that it was never written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,35 +27,39 @@ pub struct Claimed {
     key: String,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Claims {
     current: BTreeMap<String, Claimed>,
     /// Keys in the log that are no longer needed.
     superseded: BTreeSet<String>,
 }
 
+impl Fold for Claims {
+    fn add(&mut self, Entry { key, value, at }: Entry) {
+        if value.is_empty() {
+            self.superseded.remove(&key);
+            return;
+        }
+        let mut parts = key.rsplitn(3, '/').skip(1);
+        let (Some(Ok(version)), Some(path)) = (parts.next().map(str::parse), parts.next()) else { return };
+        let current = self.current.entry(path.to_owned()).or_default();
+        let text = if value == NOTHING { String::new() } else { value };
+        let mut loser = Claimed { version, text, at, key };
+        if version > current.version {
+            std::mem::swap(current, &mut loser);
+        }
+        // A record that was written twice is the same claim.
+        if loser.version > 0 && loser.key != current.key {
+            self.superseded.insert(loser.key);
+        }
+    }
+}
+
 impl Claims {
     /// Finds the current documents. `log` is the whole log, in its order.
     pub fn fold(log: &[Entry]) -> Claims {
         let mut claims = Claims::default();
-        for Entry { key, value, at } in log {
-            if value.is_empty() {
-                claims.superseded.remove(key);
-                continue;
-            }
-            let mut parts = key.rsplitn(3, '/').skip(1);
-            let (Some(Ok(version)), Some(path)) = (parts.next().map(str::parse), parts.next()) else { continue };
-            let current = claims.current.entry(path.to_owned()).or_default();
-            let text = if value == NOTHING { String::new() } else { value.clone() };
-            let mut loser = Claimed { version, text, at: *at, key: key.clone() };
-            if version > current.version {
-                std::mem::swap(current, &mut loser);
-            }
-            // A record that was written twice is the same claim.
-            if loser.version > 0 && loser.key != current.key {
-                claims.superseded.insert(loser.key);
-            }
-        }
+        log.iter().cloned().for_each(|entry| claims.add(entry));
         claims
     }
 
@@ -74,7 +70,8 @@ impl Claims {
     /// The record that claims the next version of a document. `nonce` must be unique.
     pub fn next(&self, path: &str, nonce: &str, text: &str) -> (String, String) {
         let text = if text.is_empty() { NOTHING } else { text };
-        (format!("{path}/{}/{nonce}", self.current(path).version + 1), text.to_owned())
+        let version = self.current.get(path).map_or(0, |current| current.version);
+        (format!("{path}/{}/{nonce}", version + 1), text.to_owned())
     }
 
     /// Whether the claim with this key is the current version of its document.

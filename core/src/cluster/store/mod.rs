@@ -1,3 +1,7 @@
-//! Which of several writes to the shared topic counts.
+//! The shared topics of a cluster without ZooKeeper: which of several writes counts, what a reader remembers, and the
+//! settings that keep the topics small.
 
 pub mod claims;
+pub mod presences;
+pub mod tail;
+pub mod topic_settings;

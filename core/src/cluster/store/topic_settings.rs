@@ -1,0 +1,33 @@
+//! The settings that keep the shared topics small, and which of them an existing topic gets.
+
+use std::collections::BTreeMap;
+
+use crate::config::{Config, Node};
+use crate::model::Role;
+
+const SEGMENT_BYTES: &str = "segment.bytes";
+/// The least that Kafka 4 accepts, and twice the largest document.
+const SMALLEST_SEGMENT: u64 = 1024 * 1024;
+
+/// Kafka never compacts the active segment. Each claim has a key of its own, so it leaves a tombstone. A replica or
+/// reader that misses a tombstone only keeps a claim that no longer counts.
+pub const SMALL: [(&str, &str); 3] =
+    [(SEGMENT_BYTES, "1048576"), ("delete.retention.ms", "3600000"), ("min.compaction.lag.ms", "0")];
+
+/// The settings to add to a topic that has the `stored` ones. Those are an operator's, or were added before.
+pub fn missing(config: &Config, stored: &BTreeMap<String, String>) -> BTreeMap<&'static str, String> {
+    // A follower fails if one fetch returns more than `segment.bytes` (`UnifiedLog.append`), and the topic still has
+    // larger segments.
+    let segment = config.nodes_with(Role::Kafka).map(largest_fetch).fold(SMALLEST_SEGMENT, u64::max);
+    let value = |key, value: &str| if key == SEGMENT_BYTES { segment.to_string() } else { value.to_owned() };
+    SMALL.into_iter().filter(|(key, _)| !stored.contains_key(*key)).map(|(key, it)| (key, value(key, it))).collect()
+}
+
+/// How many bytes of one partition the broker of `node` fetches at once.
+fn largest_fetch(node: &Node) -> u64 {
+    let bytes = |key: &str, default: u64| {
+        let property = node.properties.iter().rfind(|property| property.key == key);
+        property.and_then(|property| property.value.trim().parse().ok()).unwrap_or(default)
+    };
+    bytes("replica.fetch.max.bytes", 1024 * 1024).min(bytes("replica.fetch.response.max.bytes", 10 * 1024 * 1024))
+}

@@ -1,0 +1,141 @@
+//! One partition of the shared topics: writes to it, and reads what is new in it.
+//!
+//! Effects: reads and writes a Kafka topic; the clock for time limits.
+
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::timeout_at;
+
+use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::requests::{Fetched, KeyValue, Reason};
+use crate::cluster::store::StoreError;
+use crate::cluster::store::tail::{Entry, Fold, Tail};
+use crate::machine::deadline::Deadline;
+
+use super::route::Leaders;
+
+#[derive(Debug)]
+pub(super) struct Log<F> {
+    topic: &'static str,
+    partition: i32,
+    /// How many records before the end a first read begins; `None` for the whole log.
+    recent: Option<i64>,
+    /// Not locked during a write, because a partition that is too slow for a write can still be read.
+    tail: Mutex<Tail<F>>,
+}
+
+/// Why a request to a log has failed.
+pub(super) struct LogError {
+    pub error: StoreError,
+    /// kafka-node lacks a right on the topic.
+    pub is_denied: bool,
+}
+
+impl From<KafkaError> for LogError {
+    fn from(error: KafkaError) -> LogError {
+        LogError { is_denied: error.is(Reason::TopicAuthorizationFailed), error: error.into() }
+    }
+}
+
+impl From<StoreError> for LogError {
+    fn from(error: StoreError) -> LogError {
+        LogError { error, is_denied: false }
+    }
+}
+
+impl From<LogError> for StoreError {
+    fn from(failed: LogError) -> StoreError {
+        failed.error
+    }
+}
+
+impl<F: Fold + Clone> Log<F> {
+    pub(super) fn new(topic: &'static str, partition: i32, recent: Option<i64>) -> Log<F> {
+        Log { topic, partition, recent, tail: Mutex::default() }
+    }
+
+    /// Appends records, and returns the offset of the first. An empty value deletes its key.
+    pub(super) async fn write(&self, leaders: &Leaders<'_>, records: &[(&str, &str)]) -> Result<i64, LogError> {
+        let bytes = |(key, value): &(&str, &str)| (key.as_bytes().to_vec(), value.as_bytes().to_vec());
+        let records: Vec<KeyValue> = records.iter().map(bytes).collect();
+        let mut client = leaders.of(self.topic, self.partition)?;
+        let offset = client.produce(self.topic, self.partition, &records, leaders.deadline.left()).await?;
+        leaders.route.prove(&client);
+        leaders.route.keep(client);
+        Ok(offset)
+    }
+
+    /// Appends a record, and reads the log at least up to it. Also returns the time of the last record.
+    pub(super) async fn append(&self, leaders: &Leaders<'_>, key: &str, value: &str) -> Result<(F, i64), LogError> {
+        let offset = self.write(leaders, &[(key, value)]).await?;
+        self.read_beyond(leaders, leaders.deadline, Some(offset)).await
+    }
+
+    /// Reads the log up to its end. A former leader would return an old one.
+    pub(super) async fn read(&self, leaders: &Leaders<'_>, deadline: Deadline) -> Result<F, LogError> {
+        Ok(self.read_beyond(leaders, deadline, None).await?.0)
+    }
+
+    /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could
+    /// not read them either, so it never based a decision on them. If the record at `written` is compressed, this
+    /// function changes the topic so that later records are not.
+    async fn read_beyond(
+        &self,
+        leaders: &Leaders<'_>,
+        deadline: Deadline,
+        written: Option<i64>,
+    ) -> Result<(F, i64), LogError> {
+        let tail = timeout_at(deadline.into(), self.tail.lock()).await;
+        let mut tail = tail.map_err(|_| StoreError::Failed(format!("{} was not read in time", self.topic)))?;
+        let mut client = leaders.of(self.topic, self.partition)?;
+        let end = self.catch_up(&mut client, &mut tail, deadline).await?;
+        if tail.offset() < written {
+            if Some(end) > written {
+                client.leave_uncompressed(self.topic, deadline.left()).await?;
+            }
+            return Err(client.ends_early(self.topic).into());
+        }
+        leaders.route.keep(client);
+        Ok((tail.folded.clone(), tail.time()))
+    }
+
+    /// Returns the end of the log. After an error, `tail` keeps what was read.
+    async fn catch_up(&self, client: &mut BrokerClient, tail: &mut Tail<F>, by: Deadline) -> Result<i64, KafkaError> {
+        let Log { topic, partition, .. } = *self;
+        let (mut next, mut high_watermark) = (0, i64::MAX);
+        if let Some(last) = tail.offset() {
+            let records = match client.fetch(topic, partition, last, Duration::ZERO, by.left()).await {
+                Err(error) if error.is(Reason::OffsetOutOfRange) => Vec::new(),
+                Err(error) => return Err(error),
+                Ok(fetched) => {
+                    (next, high_watermark) = (fetched.next, fetched.high_watermark);
+                    entries(fetched)
+                }
+            };
+            tail.resume(records);
+        }
+        if tail.offset().is_none() {
+            (next, high_watermark) = (client.start_offset(topic, partition, by.left()).await?, i64::MAX);
+            if let Some(recent) = self.recent {
+                next = next.max(client.end_offset(topic, partition, by.left()).await? - recent);
+            }
+        }
+        while next < high_watermark {
+            let fetched = client.fetch(topic, partition, next, Duration::ZERO, by.left()).await?;
+            // If a fetch returns nothing more, this is the end, whatever the high watermark is.
+            if fetched.next == next {
+                break;
+            }
+            (next, high_watermark) = (fetched.next, fetched.high_watermark);
+            tail.extend(entries(fetched));
+        }
+        Ok(next)
+    }
+}
+
+fn entries(fetched: Fetched) -> Vec<(i64, Entry)> {
+    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    let records = fetched.records.into_iter().zip(fetched.times);
+    records.map(|((offset, (key, value)), at)| (offset, Entry { key: text(key), value: text(value), at })).collect()
+}

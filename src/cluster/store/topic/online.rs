@@ -1,0 +1,160 @@
+//! Writes and reads the presences in their two logs. `cluster::store::presences` says why there are two, and decides
+//! which of them counts.
+//!
+//! Effects: reads and writes Kafka topics; the clock.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
+use crate::cluster::documents::json;
+use crate::cluster::documents::presence::{self, OnlineNode, age};
+use crate::cluster::store::StoreError;
+use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, copy, latest};
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::model::{Moment, NodeName, Presence};
+
+use super::log::{Log, LogError};
+use super::route::Leaders;
+use super::{NOW, PRESENCE_TOPIC, TOPIC, lock};
+
+const FALLBACK: i32 = 1;
+/// A first read goes back this many records for each node: more than it writes until a presence expires.
+const RECENT_PER_NODE: i64 = 16;
+/// Commands write records too.
+const LEAST_RECENT: i64 = 500;
+/// How long a topic on which a right is missing is left alone. A broker logs each denial.
+const DENIAL_LASTS: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+pub(super) struct Online {
+    own: Log<Presences>,
+    fallback: Log<Presences>,
+    origin: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    copies: Copies,
+    /// The last presence went only to the fallback partition.
+    fell_back: bool,
+    /// The last presence, and when it expires. A log that cannot be read must not reset its age.
+    written: Option<(String, Deadline)>,
+    denied_until: Option<Deadline>,
+}
+
+impl Online {
+    pub(super) fn new(config: &Config) -> Online {
+        let recent = Some(LEAST_RECENT.max(RECENT_PER_NODE * config.nodes.len() as i64));
+        let (own, fallback) = (Log::new(PRESENCE_TOPIC, 0, recent), Log::new(TOPIC, FALLBACK, recent));
+        Online { own, fallback, origin: Instant::now(), state: Mutex::default() }
+    }
+
+    /// Publishes the presence of this node, and since when it has been the same. Returns those of the other nodes.
+    pub(super) async fn publish(
+        &self,
+        leaders: &Leaders<'_>,
+        me: &NodeIdentity,
+        presence: &Presence,
+    ) -> Result<Vec<(NodeName, Vec<u8>)>, StoreError> {
+        // One log is enough, so a leader that hangs must leave time for the other one.
+        let patience = || Deadline::after(leaders.deadline.left() / 2);
+        let own = match self.has_own(leaders) {
+            true => self.own.read(leaders, patience()).await.map_err(|failed| self.note(failed)).ok(),
+            false => None,
+        };
+        let fallback =
+            match self.fallback.read(leaders, if own.is_some() { patience() } else { leaders.deadline }).await {
+                Err(failed) if own.is_none() => return Err(failed.into()),
+                read => read.ok(),
+            };
+        let (has_own, has_fallback) = (own.is_some(), fallback.is_some());
+        let (own, fallback) = (own.unwrap_or_default(), fallback.unwrap_or_default());
+        let record = {
+            let state = lock(&self.state);
+            // A process that has not written yet continues what an earlier one wrote.
+            let last = if state.fell_back || !leaders.has_presence_topic() { &fallback } else { &own };
+            let previous = last.of(&me.node).map(|entry| (entry.value.as_str(), entry.at));
+            let remembered = state.written.as_ref().filter(|(_, expires)| !has_own && !expires.is_over());
+            let remembered = remembered.and_then(|(record, _)| Some((record.as_str(), since(record)?)));
+            identity::presence_record(me, presence, previous.or(remembered))
+        };
+        let (key, nodes) = (me.node.as_str(), &leaders.route.config.nodes);
+        let written = match has_own {
+            true => Some(self.own.write(leaders, &[(key, &record)]).await.map_err(|failed| self.note(failed))),
+            false => None,
+        };
+        let is_written = matches!(written, Some(Ok(_)));
+        if !is_written && let Err(failed) = self.fallback.write(leaders, &[(key, &record)]).await {
+            return Err(written.and_then(Result::err).unwrap_or(failed).into());
+        }
+        let is_copied = {
+            let (mut state, now) = (lock(&self.state), Moment::from_origin(self.origin.elapsed()));
+            (state.fell_back, state.written) = (!is_written, Some((record.clone(), Deadline::after(LASTS))));
+            let readers = nodes.iter().filter(|node| !node.leaves).map(|node| &node.name);
+            is_written && has_fallback && state.copies.are_needed(now, readers, &own, &fallback)
+        };
+        // If the partition takes no write, the nodes that need the copy cannot decide anything either.
+        let lacks_copy = is_copied && self.fallback.write(leaders, &[(key, &copy(&record))]).await.is_err();
+        if lacks_copy || !has_fallback || (!is_written && self.has_own(leaders)) {
+            // The leader may only be missing on the listener of the kept connections.
+            leaders.route.forget();
+        }
+        let fallback = fallback.as_late_as(&own);
+        let others = nodes.iter().filter(|node| node.name != me.node).filter_map(|node| {
+            Some((node.name.clone(), latest(&own, &fallback, &node.name)?.0.value.clone().into_bytes()))
+        });
+        Ok(others.collect())
+    }
+
+    /// The supervisors that are online. A write to each log proves that it is current, and tells its time.
+    pub(super) async fn nodes(
+        &self,
+        leaders: &Leaders<'_>,
+    ) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
+        let own = match self.has_own(leaders) {
+            true => Some(self.own.append(leaders, TIME, "").await.map_err(|failed| self.note(failed))),
+            false => None,
+        };
+        let (marker, own, failed) = match own {
+            Some(Ok((own, _))) => (TIME, own, None),
+            Some(Err(failed)) if !failed.is_denied => (NOW, Presences::default(), Some(failed)),
+            Some(Err(_)) | None => (NOW, Presences::default(), None),
+        };
+        let fallback = self.fallback.append(leaders, marker, "").await;
+        let (nodes, mut online) = (&leaders.route.config.nodes, Vec::new());
+        // Without the first log it is unknown whether a missing node is offline.
+        let is_complete = fallback.as_ref().is_ok_and(|(log, _)| nodes.iter().all(|node| log.of(&node.name).is_some()));
+        if let Some(failed) = failed.filter(|_| !is_complete) {
+            return Err(failed.into());
+        }
+        let (fallback, _) = fallback?;
+        for node in nodes {
+            if let Some((entry, now)) = latest(&own, &fallback, &node.name) {
+                let lasting = age(now, since(&entry.value).unwrap_or(entry.at));
+                let parsed = presence::parse(node.name.clone(), entry.value.as_bytes(), lasting);
+                online.push((node.name.clone(), parsed.map(|it| OnlineNode { stored_at: Some(entry.at), ..it })));
+            }
+        }
+        Ok(online)
+    }
+
+    /// Whether the topic of the presences exists, and this node may use it.
+    fn has_own(&self, leaders: &Leaders<'_>) -> bool {
+        leaders.has_presence_topic() && lock(&self.state).denied_until.is_none_or(Deadline::is_over)
+    }
+
+    fn note(&self, failed: LogError) -> LogError {
+        if failed.is_denied {
+            lock(&self.state).denied_until = Some(Deadline::after(DENIAL_LASTS));
+        }
+        failed
+    }
+}
+
+/// When the state in `record` began, if that was before it was written.
+fn since(record: &str) -> Option<i64> {
+    json::parse::<TopicFields>(record.as_bytes(), "the presence").ok()?.since
+}

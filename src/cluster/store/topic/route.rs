@@ -1,0 +1,190 @@
+//! Finds the leaders of the shared topics, and keeps the connections to them.
+//!
+//! A broker that is cut off from the controllers still answers, with old leaders and old records. So the leaders come
+//! from a broker that has just confirmed a write, which it cannot do after its followers have left it. Otherwise they
+//! come from a broker whose metadata the controllers call current.
+//!
+//! Effects: connects to brokers and controllers; the clock for time limits.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use crate::client::connection::connector::Connector;
+use crate::client::kafka::bootstrap::{FIRST_REPLY_DIVISOR, connect_to_freshest};
+use crate::client::kafka::broker::BrokerClient;
+use crate::client::kafka::requests::ClusterMetadata;
+use crate::cluster::store::StoreError;
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::model::{BrokerId, Role};
+
+use super::{PRESENCE_TOPIC, TOPIC, lock};
+
+const TOPICS: Option<&[&str]> = Some(&[TOPIC, PRESENCE_TOPIC]);
+/// How long a confirmed write proves that a broker is current: a little more than between two presences.
+const PROOF_LASTS: Duration = Duration::from_secs(15);
+/// After a failed search, the next one waits this long for each broker. That time doubles with each failure, up to
+/// [`MOST_DOUBLINGS`] times and [`LONGEST_PAUSE`].
+const PAUSE_PER_BROKER: Duration = Duration::from_millis(25);
+const MOST_DOUBLINGS: u32 = 4;
+/// Less than half the time after which a presence expires.
+const LONGEST_PAUSE: Duration = Duration::from_secs(12);
+
+#[derive(Debug)]
+pub(super) struct Route {
+    pub config: Config,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Debug, Default)]
+struct Kept {
+    /// The connections that no request uses at the moment.
+    idle: Vec<BrokerClient>,
+    /// The address of the broker that has confirmed the last write, and until when that counts.
+    proven: Option<(String, Deadline, Connector)>,
+    /// The addresses in the last metadata.
+    brokers: BTreeMap<BrokerId, String>,
+    failed: Option<Failed>,
+}
+
+/// Searches that have found no broker, one after the other.
+#[derive(Debug)]
+struct Failed {
+    times: u32,
+    reason: String,
+    next: Deadline,
+}
+
+/// The leaders as one broker has named them.
+pub(super) struct Leaders<'a> {
+    pub route: &'a Route,
+    pub metadata: ClusterMetadata,
+    /// The address of that broker.
+    source: String,
+    connector: Connector,
+    pub deadline: Deadline,
+}
+
+impl Route {
+    pub(super) fn new(config: &Config) -> Route {
+        Route { config: config.clone(), kept: Mutex::default() }
+    }
+
+    pub(super) fn brokers(&self) -> BTreeMap<i32, String> {
+        lock(&self.kept).brokers.iter().map(|(broker, address)| (broker.0, address.clone())).collect()
+    }
+
+    /// Whether the next request can do without a search.
+    pub(super) fn is_proven(&self) -> bool {
+        lock(&self.kept).proven.as_ref().is_some_and(|(_, until, _)| !until.is_over())
+    }
+
+    /// After a failure: the next request searches for a broker, and opens new connections.
+    pub(super) fn forget(&self) {
+        let mut kept = lock(&self.kept);
+        (kept.proven, kept.idle) = (None, Vec::new());
+    }
+
+    pub(super) async fn leaders(&self, deadline: Deadline) -> Result<Leaders<'_>, StoreError> {
+        let proven = lock(&self.kept).proven.clone().filter(|(_, until, _)| !until.is_over());
+        if let Some((address, _, connector)) = proven {
+            let mut client = self.client(&connector, &address);
+            if let Ok(metadata) = client.metadata(TOPICS, deadline.left() / FIRST_REPLY_DIVISOR).await {
+                return Ok(self.found(client, metadata, deadline));
+            }
+        }
+        self.forget();
+        let mut client = self.search(deadline).await.map_err(StoreError::NotSent)?;
+        let metadata = client.metadata(TOPICS, deadline.left()).await?;
+        Ok(self.found(client, metadata, deadline))
+    }
+
+    async fn search(&self, deadline: Deadline) -> Result<BrokerClient, String> {
+        let mut config = self.config.clone();
+        {
+            let kept = lock(&self.kept);
+            if let Some(failed) = kept.failed.as_ref().filter(|failed| !failed.next.is_over()) {
+                return Err(failed.reason.clone());
+            }
+            config.bootstrap.extend(kept.brokers.clone());
+        }
+        let found = connect_to_freshest(&config, deadline).await;
+        let mut kept = lock(&self.kept);
+        let times = kept.failed.take().map_or(0, |failed| failed.times);
+        if let Err(reason) = &found {
+            let next = Deadline::after(pause(config.nodes_with(Role::Kafka).count(), times));
+            kept.failed = Some(Failed { times: times.saturating_add(1), reason: reason.clone(), next });
+        }
+        found
+    }
+
+    /// Closes the connections to brokers that no longer lead.
+    fn found(&self, client: BrokerClient, metadata: ClusterMetadata, deadline: Deadline) -> Leaders<'_> {
+        let (source, connector) = (client.address().to_owned(), client.connector().clone());
+        let partitions = metadata.topics.values().flat_map(|topic| &topic.partitions);
+        let leaders: Vec<&String> = partitions.filter_map(|it| metadata.brokers.get(&it.leader?)).collect();
+        let mut kept = lock(&self.kept);
+        kept.idle.retain(|idle| leaders.iter().any(|leader| *leader == idle.address()));
+        kept.idle.push(client);
+        kept.brokers.clone_from(&metadata.brokers);
+        Leaders { route: self, metadata, source, connector, deadline }
+    }
+
+    fn client(&self, connector: &Connector, address: &str) -> BrokerClient {
+        let mut kept = lock(&self.kept);
+        match kept.idle.iter().position(|idle| idle.address() == address) {
+            Some(at) => kept.idle.swap_remove(at),
+            None => connector.client(address.to_owned()),
+        }
+    }
+
+    /// Keeps a connection for the next request.
+    pub(super) fn keep(&self, client: BrokerClient) {
+        lock(&self.kept).idle.push(client);
+    }
+
+    /// The broker of `client` has confirmed a write.
+    pub(super) fn prove(&self, client: &BrokerClient) {
+        let proof = (client.address().to_owned(), Deadline::after(PROOF_LASTS), client.connector().clone());
+        lock(&self.kept).proven = Some(proof);
+    }
+}
+
+/// The time without a search after one has failed, and `earlier` ones before it. A failed search has tried all brokers.
+fn pause(brokers: usize, earlier: u32) -> Duration {
+    let first = PAUSE_PER_BROKER.saturating_mul(u32::try_from(brokers).unwrap_or(u32::MAX));
+    first.saturating_mul(1 << earlier.min(MOST_DOUBLINGS)).min(LONGEST_PAUSE)
+}
+
+impl Leaders<'_> {
+    pub(super) fn has_presence_topic(&self) -> bool {
+        self.metadata.topics.contains_key(PRESENCE_TOPIC)
+    }
+
+    /// A client for the broker that has named the leaders.
+    pub(super) fn any(&self) -> BrokerClient {
+        self.route.client(&self.connector, &self.source)
+    }
+
+    /// A client for the leader of a partition.
+    pub(super) fn of(&self, topic: &str, partition: i32) -> Result<BrokerClient, StoreError> {
+        let mut partitions = self.metadata.topics.get(topic).into_iter().flat_map(|topic| &topic.partitions);
+        let leader = partitions.find(|it| it.index == partition).and_then(|it| self.metadata.brokers.get(&it.leader?));
+        let address =
+            leader.ok_or_else(|| StoreError::Failed(format!("partition {partition} of {topic} has no leader")))?;
+        Ok(self.route.client(&self.connector, address))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pause_after_a_failed_search_grows_with_the_failures_and_the_brokers() {
+        let millis = |brokers| [0, 1, 4, 1000].map(|earlier| pause(brokers, earlier).as_millis());
+        assert_eq!([millis(3), millis(30)], [[75, 150, 1200, 1200], [750, 1500, 12_000, 12_000]]);
+        assert_eq!(pause(255, 4), LONGEST_PAUSE);
+    }
+}

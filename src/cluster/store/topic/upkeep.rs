@@ -1,0 +1,118 @@
+//! Creates the shared topics, and adds the settings that the topic of an earlier release lacks.
+//!
+//! Effects: creates topics, and changes their settings.
+
+use std::time::Duration;
+
+use crate::client::kafka::broker::{BrokerClient, KafkaError};
+use crate::client::kafka::quorum;
+use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
+use crate::client::kafka::settings::{Alteration, Resource};
+use crate::cluster::store::StoreError;
+use crate::cluster::store::topic_settings::{SMALL, missing};
+use crate::machine::deadline::Deadline;
+use crate::model::Role;
+
+use super::route::Leaders;
+use super::{PRESENCE_TOPIC, TOPIC};
+
+const MAX_REPLICAS: usize = 3;
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+/// The time until the next look if all is done or Kafka has refused it, and if it may succeed soon.
+const RARELY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const SOON: Duration = Duration::from_secs(60);
+
+/// Creates the topic of the documents. The result is [`StoreError::Conflict`] if the next try can find it.
+///
+/// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to create
+/// the topic.
+pub(super) async fn create_documents(leaders: &Leaders<'_>) -> StoreError {
+    let (config, deadline) = (&leaders.route.config, leaders.deadline);
+    let replicas = config.nodes_with(Role::Kafka).take(MAX_REPLICAS).count();
+    // Kafka acknowledges other records before they are on disk, so a power failure of all nodes would lose the lock or
+    // the plan of an upgrade.
+    let configs = [(MIN_IN_SYNC, if replicas > 1 { "2" } else { "1" }), ("flush.messages", "1")];
+    let topic = NewTopic { name: TOPIC, partitions: 2, replicas: replicas as i16, configs: &configs };
+    match create(&mut leaders.any(), topic, deadline).await {
+        Err(error) if error.is(Reason::InvalidReplicationFactor) => {
+            match quorum::separate(config, deadline.left() / 2).await {
+                Some(reason) => StoreError::Failed(format!("{}: {reason}", reason.code())),
+                None => error.into(),
+            }
+        }
+        Err(error) if !error.is(Reason::TopicAlreadyExists) => error.into(),
+        Ok(()) | Err(_) => StoreError::Conflict,
+    }
+}
+
+/// Creates `topic` with the settings that both topics have.
+async fn create(client: &mut BrokerClient, topic: NewTopic<'_>, deadline: Deadline) -> Result<(), KafkaError> {
+    let common = [
+        ("cleanup.policy", "compact"),
+        ("unclean.leader.election.enable", "false"),
+        ("message.timestamp.type", "LogAppendTime"),
+        UNCOMPRESSED,
+        ("segment.ms", "86400000"),
+    ];
+    let needed = [topic.configs, &common].concat();
+    let all = [&needed[..], &SMALL].concat();
+    match client.create_topic(&NewTopic { configs: &all, ..topic.clone() }, deadline.left()).await {
+        // An operator's policy may forbid small segments, and a large topic is better than none.
+        Err(error) if error.is(Reason::PolicyViolation) || error.is(Reason::InvalidConfig) => {
+            client.create_topic(&NewTopic { configs: &needed, ..topic }, deadline.left()).await
+        }
+        created => created,
+    }
+}
+
+/// Adds missing settings, and creates the topic of the presences. Everything works without both. Returns the time until
+/// the next look.
+pub(super) async fn maintain(leaders: &Leaders<'_>) -> Result<Duration, KafkaError> {
+    let (config, deadline, mut client) = (&leaders.route.config, leaders.deadline, leaders.any());
+    let resource = Resource::Topic(TOPIC.to_owned());
+    let stored = match client.settings(std::slice::from_ref(&resource), &[], deadline.left()).await {
+        Err(error) if error.is_refusal() => return Ok(RARELY),
+        levels => levels?.pop().unwrap_or_default().topic,
+    };
+    let values = missing(config, &stored);
+    // Without any settings, the broker does not know the topic.
+    if !values.is_empty() && !stored.is_empty() {
+        let added = values.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ");
+        let values = values.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        match client.alter(&[Alteration { resource, values }], deadline.left()).await {
+            Ok(()) => tracing::info!("the topic {TOPIC} now has {added}, so that it stays small"),
+            Err(error) if error.is_refusal() => {
+                tracing::info!("the topic {TOPIC} would stay smaller with {added}, but Kafka refuses that: {error}");
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let documents = leaders.metadata.topics.get(TOPIC).and_then(|topic| topic.partitions.first());
+    let replicas = documents.map_or(0, |partition| partition.replicas.len()).min(MAX_REPLICAS);
+    // Without followers, a sync delays no other partition.
+    let next = if leaders.has_presence_topic() || replicas < 2 {
+        RARELY
+    } else if config
+        .nodes_with(Role::Kafka)
+        .any(|node| node.leaves && leaders.metadata.brokers.contains_key(&node.broker))
+    {
+        // Kafka could put a replica on the broker that leaves.
+        SOON
+    } else {
+        let configs = [(MIN_IN_SYNC, stored.get(MIN_IN_SYNC).map_or("2", String::as_str))];
+        let topic = NewTopic { name: PRESENCE_TOPIC, partitions: 1, replicas: replicas as i16, configs: &configs };
+        match create(&mut client, topic, deadline).await {
+            Ok(()) => tracing::info!("created the topic {PRESENCE_TOPIC} for the states of the nodes"),
+            Err(error) if error.is(Reason::TopicAlreadyExists) => {}
+            Err(error) if error.is_refusal() && !error.is(Reason::InvalidReplicationFactor) => {
+                tracing::info!(
+                    "the states of the nodes stay in {TOPIC}, where each costs a write to disk, because Kafka refuses to create {PRESENCE_TOPIC}: {error}"
+                );
+            }
+            Err(error) => return Err(error),
+        }
+        RARELY
+    };
+    leaders.route.keep(client);
+    Ok(next)
+}
