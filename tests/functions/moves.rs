@@ -2,6 +2,7 @@
 
 mod feasibility;
 mod obstacles;
+mod parallel;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -153,12 +154,15 @@ impl World {
         values.retain(|on, _| !matches!(on, Resource::Broker(id) if !self.cluster.layout.brokers[id].is_up));
         let decision = decide(&self.cluster, &values, &self.goal, self.throttle, mode, &self.moving);
         for effect in decision.effects {
-            match &effect {
-                Effect::Alter(it) if self.refuses.as_ref() == Some(&it.resource) => return refused(),
-                Effect::Restore(it) if self.refuses.as_ref() == Some(&it.resource) => continue,
-                _ => {}
+            let (mut effect, mut is_refused) = (effect, false);
+            let reports = matches!(effect, Effect::Alter(_));
+            if let Effect::Alter(all) | Effect::Restore(all) = &mut effect {
+                is_refused = all.extract_if(.., |it| self.refuses.as_ref() == Some(&it.resource)).count() > 0;
             }
             self.perform(effect);
+            if is_refused && reports {
+                return refused();
+            }
             self.crash_after = self.crash_after.and_then(|left| left.checked_sub(1));
             if self.crash_after == Some(0) {
                 self.moving = serde_json::from_str(&self.stored).expect("a document");
@@ -172,11 +176,14 @@ impl World {
     fn perform(&mut self, effect: Effect) {
         match effect {
             Effect::Save(moving) => (self.stored, self.saves, self.moving) = (render(&moving), self.saves + 1, moving),
-            Effect::Alter(alteration) | Effect::Cordon(alteration) | Effect::Restore(alteration) => {
-                let settings = self.values.entry(alteration.resource).or_default();
-                for (key, value) in alteration.values {
-                    settings.remove(key);
-                    settings.extend(value.map(|value| (key.to_owned(), value)));
+            Effect::Cordon(alteration) => self.perform(Effect::Alter(vec![alteration])),
+            Effect::Alter(all) | Effect::Restore(all) => {
+                for alteration in all {
+                    let settings = self.values.entry(alteration.resource).or_default();
+                    for (key, value) in alteration.values {
+                        settings.remove(key);
+                        settings.extend(value.map(|value| (key.to_owned(), value)));
+                    }
                 }
             }
             Effect::Reassign(targets) => targets.into_iter().for_each(|(id, to)| self.reassign(id, to)),
@@ -276,8 +283,8 @@ fn a_drain_survives_a_crash_after_any_effect() {
         for it in &world.cluster.layout.partitions {
             assert!(!it.replicas.contains(&BrokerId(4)) && it.leader == Some(it.replicas[0]), "{it:?}");
         }
-        assert!(world.saves <= 4, "{} writes for three batches", world.saves);
-        assert!(world.stored.len() < 6000, "{}", world.stored);
+        assert!(world.saves <= 4, "{} writes for three portions", world.saves);
+        assert!(world.stored.len() < 9000, "{}", world.stored);
         assert_eq!(Vec::from_iter(world.moving.saved.iter().map(|it| it.key)), [Key::Cordon]);
     }
 }
@@ -307,12 +314,15 @@ fn an_abort_keeps_the_only_replica_that_is_in_sync() {
 }
 
 #[test]
-fn a_pause_lets_the_batch_end_and_starts_no_other() {
-    let mut world = World::new(120, MIB);
+fn a_pause_lets_the_moves_end_that_run_and_starts_no_other() {
+    let mut world = World::new(600, MIB);
     world.start();
+    let left = 600 - world.cluster.reassignments.len();
+    assert!(world.moving.batch.len() > 600 - left, "further moves are ready");
     assert_eq!(world.settle(Mode::Pause), Round::Done);
-    assert_eq!(world.replicas().iter().filter(|it| it.contains(&BrokerId(4))).count(), 70);
-    assert_eq!(world.moving.progress.as_ref().map(|it| (it.partitions_left, it.bytes_left)), Some((70, 70 * MIB)));
+    assert_eq!(world.replicas().iter().filter(|it| it.contains(&BrokerId(4))).count(), left);
+    let progress = world.moving.progress.as_ref().map(|it| (it.partitions_left, it.bytes_left));
+    assert_eq!(progress, Some((left, left as u64 * MIB)));
     assert_eq!(world.values[&topic()], World::new(1, 0).values[&topic()]);
 }
 
@@ -337,8 +347,8 @@ fn a_move_that_is_complete_loses_its_throttle_while_the_batch_runs() {
 }
 
 #[test]
-fn a_batch_takes_five_minutes_or_has_one_move() {
-    for (bytes, moves) in [(MIB, 50), (100 * MIB, 3), (1000 * MIB, 1)] {
+fn a_batch_takes_five_minutes_or_has_two_moves_for_a_broker() {
+    for (bytes, moves) in [(MIB, 60), (100 * MIB, 3), (1000 * MIB, 2)] {
         let mut world = World::new(60, bytes);
         world.start();
         assert_eq!(world.cluster.reassignments.len(), moves);
@@ -532,7 +542,7 @@ fn stalled_copies_share_the_room_of_their_directory() {
     world.cluster.stalled.clear();
     world.start();
     world.round(Mode::Run);
-    assert_eq!(world.cluster.future_logs.len(), 1, "{:?}", world.cluster.future_logs);
+    assert_eq!(Vec::from_iter(world.cluster.future_logs.values().map(|it| it.0.as_str())), ["/b", "/c"]);
 }
 
 #[test]

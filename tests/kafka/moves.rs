@@ -14,9 +14,9 @@ use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::client::kafka::settings::{Alteration, Resource, Settings};
 use kafka_node::cluster::store::Store;
 use kafka_node::config::Config;
-use kafka_node::membership::moves::{Effect, Key, Mode, Mover, Moving, Observed, Round, forget_broker, observe};
+use kafka_node::membership::moves::{Effect, Key, Mode, Mover, Moving, Observed, Pace, Round, forget_broker, observe};
 use kafka_node::membership::placement::Goal;
-use kafka_node::model::BrokerId;
+use kafka_node::model::{BrokerId, Moment};
 
 use crate::budget;
 use crate::builder::read;
@@ -75,9 +75,11 @@ impl<'a> Cluster<'a> {
     async fn drive(&mut self, goal: &Goal, rate: u64, mode: Mode, is_reached: impl Fn(&Round, &Observed) -> bool) {
         let (mut last, mut mover) = (String::new(), Mover::default());
         let round = async || {
+            // A new pace plans whenever that can help.
+            let scope = Pace::default().scope(Moment::from_origin(Duration::ZERO), None, mode, &self.moving);
             let (config, store) = (&self.config, &self.store);
             let round = async {
-                let decision = mover.look(config, store, goal, rate, mode, &self.moving).await?;
+                let decision = mover.look((config, store), goal, rate, mode, &self.moving, scope).await?;
                 for effect in decision.effects {
                     match effect {
                         Effect::Save(moving) => self.moving = moving,

@@ -141,12 +141,12 @@ fn caught_changing_a_setting_before_it_is_recorded() {
         decision.effects.sort_by_key(|effect| matches!(effect, Effect::Save(_)));
         decision
     };
-    expect_caught(flawed, 6, "only_the_settings_of_the_operator_are_left");
+    expect_caught(flawed, 13, "only_the_settings_of_the_operator_are_left");
 }
 
 #[test]
 fn caught_finishing_a_round_after_a_takeover() {
-    expect_caught(Decisions { renews: false, ..REAL }, 237, "a_move_that_copies_has_its_throttle");
+    expect_caught(Decisions { renews: false, ..REAL }, 298, "a_move_that_copies_has_its_throttle");
 }
 
 /// The real tasks, with the first one for which `is_moved` holds at the front.
@@ -194,13 +194,13 @@ fn caught_dropping_a_directory_that_has_replicas() {
 #[test]
 fn caught_staying_with_settings_that_fail() {
     let flawed = Decisions { may_go_back: |_| false, ..REAL };
-    expect_caught(flawed, 6, "a_broker_that_ran_before_a_failed_change_runs_after_it");
+    expect_caught(flawed, 8, "a_broker_that_ran_before_a_failed_change_runs_after_it");
 }
 
 #[test]
 fn caught_restarting_with_files_that_were_edited_since_the_plan() {
     let flawed = Decisions { refusal_of_step: |_, _, _| None, ..REAL };
-    expect_caught(flawed, 150, "no_jvm_stops_for_files_that_a_survey_refuses");
+    expect_caught(flawed, 161, "no_jvm_stops_for_files_that_a_survey_refuses");
 }
 
 #[test]

@@ -78,6 +78,7 @@ mod health;
 mod history;
 mod invariants;
 mod jvm;
+mod moves;
 mod mutants;
 mod observer;
 mod obstacles;

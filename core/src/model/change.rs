@@ -43,7 +43,8 @@ impl fmt::Display for MoveProgress {
                 "; producers write faster than the throttle copies; to finish: kafka-node apply resume --throttle {needed}m"
             );
         }
-        self.rate.iter().try_for_each(|rate| write!(f, ", {:.1} MB a second", *rate as f64 / MIB as f64))?;
+        let mut rate = self.rate.iter().filter(|_| self.bytes_left > 0);
+        rate.try_for_each(|rate| write!(f, ", {:.1} MB a second", *rate as f64 / MIB as f64))?;
         self.seconds_left.iter().try_for_each(|left| write!(f, ", about {} more", Span(Duration::from_secs(*left))))
     }
 }

@@ -16,6 +16,7 @@ use super::{Documents, LongWork, exclusion};
 const SHIFT: Duration = Duration::from_secs(600);
 /// The pause between two looks at the cluster.
 const PAUSE: Duration = Duration::from_secs(2);
+const SHORT_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a child tells its supervisor.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,8 @@ pub enum Turn {
     Done,
     /// The next round follows after a pause.
     Repeats(Option<String>),
+    /// The next round follows after a short pause.
+    Hurries,
     /// The next child continues, with what its supervisor then knows.
     HandsOver(Option<String>),
     /// Another process has taken the work over.
@@ -101,7 +104,7 @@ async fn shift<W: Worker, Other: LongWork>(
         let turn = worker.round(doc, roll, &task, outcome).await;
         let obstacle = match &turn {
             Ok(Turn::Obsolete) => break,
-            Ok(Turn::Done | Turn::Repeats(None) | Turn::HandsOver(None)) => None,
+            Ok(Turn::Done | Turn::Hurries | Turn::Repeats(None) | Turn::HandsOver(None)) => None,
             Ok(Turn::Repeats(Some(reason)) | Turn::HandsOver(Some(reason))) | Err(reason) => Some(reason.as_str()),
         };
         if flow.obstacle.as_ref().map(|it| it.reason.as_str()) != obstacle {
@@ -117,6 +120,7 @@ async fn shift<W: Worker, Other: LongWork>(
         match turn? {
             Turn::Done => outcome.has_advanced = true,
             Turn::Repeats(_) => documents.pause(PAUSE).await,
+            Turn::Hurries => documents.pause(SHORT_PAUSE).await,
             Turn::HandsOver(None) if !outcome.reloads => {
                 outcome.has_advanced |= !documents.read_with_roll::<W::Doc>().await.is_ok_and(|now| now == read);
                 break;

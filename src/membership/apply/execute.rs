@@ -17,7 +17,7 @@ use crate::jvm::restart_check::check_settings;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
 use crate::membership::examination;
-use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, forget_broker, observe};
+use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
 use crate::membership::report::NodeReport;
 use crate::membership::voters::change;
@@ -64,8 +64,15 @@ impl Site for RealSite<'_> {
         Ok(examination::examine(&loaded).await)
     }
 
-    async fn look(&mut self, goal: &Goal, throttle: u64, mode: Mode, moving: &Moving) -> Result<Decision, String> {
-        self.mover.look(self.config, self.store, goal, throttle, mode, moving).await
+    async fn look(
+        &mut self,
+        goal: &Goal,
+        throttle: u64,
+        mode: Mode,
+        moving: &Moving,
+        scope: Scope,
+    ) -> Result<Decision, String> {
+        self.mover.look((self.config, self.store), goal, throttle, mode, moving, scope).await
     }
 
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String> {

@@ -4,7 +4,6 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
@@ -22,7 +21,7 @@ use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
 use super::observe::{Cluster, active_controller, read};
-use super::{Decision, Effect, Key, Meter, Mode, Moving, Stalls, decide};
+use super::{Decision, Effect, Key, Meter, Mode, Moving, Observed, Scope, Stalls, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
 const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
@@ -41,21 +40,27 @@ impl Mover {
     /// Reads the cluster, and decides one round.
     pub async fn look(
         &mut self,
-        config: &Config,
-        store: &Store,
+        (config, store): (&Config, &Store),
         goal: &Goal,
         throttle: u64,
         mode: Mode,
         moving: &Moving,
+        scope: Scope,
     ) -> Result<Decision, String> {
-        let deadline = Deadline::after(WHOLE_CLUSTER);
-        let saved = moving.saved.iter().filter_map(|it| match &it.on {
-            Resource::Topic(name) => Some(name.as_str()),
-            Resource::Broker(_) | Resource::Cluster => None,
-        });
-        let topics: BTreeSet<&str> = moving.batch.iter().map(|it| it.id().0.as_str()).chain(saved).collect();
-        let only = (moving.has_batch() || mode != Mode::Run).then(|| Vec::from_iter(topics.iter().copied()));
-        let (cluster, mut observed) = read(config, store, only.as_deref(), deadline).await?;
+        let (mut deadline, topics) = (Deadline::after(WHOLE_CLUSTER), moving.topics());
+        let only = Vec::from_iter(topics.iter().copied());
+        let (cluster, mut observed) =
+            match read(config, store, (scope != Scope::Whole).then_some(&only[..]), deadline).await {
+                Ok((cluster, observed)) => (cluster, Observed { scope, ..observed }),
+                // The moves that run need no plan. If the cause lasts, it is reported once they have ended.
+                Err(error) if scope == Scope::Whole && moving.has_batch() => {
+                    tracing::debug!(error, "cannot plan further moves");
+                    deadline = Deadline::after(REQUEST_TIMEOUT);
+                    let (cluster, observed) = read(config, store, Some(&only), deadline).await?;
+                    (cluster, Observed { scope: Scope::Batch, ..observed })
+                }
+                Err(error) => return Err(error),
+            };
         let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
         observed.stalled = self.stalls.notice(now, &observed);
         observed.behind = self.stalls.behind(now, &observed);
@@ -107,10 +112,10 @@ impl Cluster {
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
         match effect {
             Effect::Save(_) => Ok(()),
-            Effect::Alter(alteration) => self.alter(config, store, alteration, |_| false).await,
-            Effect::Restore(alteration) => self.alter(config, store, alteration, KafkaError::is_refusal).await,
+            Effect::Alter(alterations) => self.alter(config, store, &alterations, |_| false).await,
+            Effect::Restore(alterations) => self.alter(config, store, &alterations, KafkaError::is_refusal).await,
             Effect::Cordon(alteration) => {
-                if let Err(error) = self.alter(config, store, alteration, |_| false).await {
+                if let Err(error) = self.alter(config, store, &[alteration], |_| false).await {
                     tracing::debug!(error, "cannot cordon log directories");
                 }
                 Ok(())
@@ -139,15 +144,15 @@ impl Cluster {
         &mut self,
         config: &Config,
         store: &Store,
-        alteration: Alteration,
+        alterations: &[Alteration],
         is_ignored: fn(&KafkaError) -> bool,
     ) -> Result<(), String> {
-        let altered = match alteration.resource {
-            Resource::Broker(broker) => match self.broker(broker) {
-                Some(mut client) => client.alter(&[alteration], REQUEST_TIMEOUT).await,
-                None => return alter_stopped(config, store, alteration, is_ignored).await,
+        let altered = match alterations {
+            [alteration @ Alteration { resource: Resource::Broker(broker), .. }] => match self.broker(*broker) {
+                Some(mut client) => client.alter(alterations, REQUEST_TIMEOUT).await,
+                None => return alter_stopped(config, store, alteration.clone(), is_ignored).await,
             },
-            Resource::Topic(_) | Resource::Cluster => self.client.alter(&[alteration], REQUEST_TIMEOUT).await,
+            _ => self.client.alter(alterations, REQUEST_TIMEOUT).await,
         };
         altered.or_else(|error| if is_ignored(&error) { Ok(()) } else { Err(error.to_string()) })
     }

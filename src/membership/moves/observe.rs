@@ -128,7 +128,7 @@ pub(super) async fn read(
             Err(error) => return Err(text(error)),
         }
     }
-    // A batch needs the space only to start a copy between directories. An abort must work without it.
+    // Without a plan, the space is needed only to start a copy between directories. An abort must work without it.
     let brokers = observed.layout.brokers.values().filter(|it| topics.is_none() || it.directories.len() > 1);
     if brokers.flat_map(|it| &it.directories).any(|directory| directory.space.is_none()) {
         let limit = if topics.is_some() { deadline.left() / 2 } else { deadline.left() };

@@ -8,7 +8,7 @@ use kafka_node_core::membership::apply::seen::Seen;
 use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::apply::tasks::{Action, kept_directory};
 use kafka_node_core::membership::apply::worker::Site;
-use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving};
+use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving, Observed, Scope};
 use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::membership::report::NodeReport;
 use kafka_node_core::membership::voters::step::Request;
@@ -30,10 +30,18 @@ impl Site for Link {
         Ok(self.world.borrow().report(self.node))
     }
 
-    async fn look(&mut self, goal: &Goal, throttle: u64, mode: Mode, moving: &Moving) -> Result<Decision, String> {
+    async fn look(
+        &mut self,
+        goal: &Goal,
+        throttle: u64,
+        mode: Mode,
+        moving: &Moving,
+        scope: Scope,
+    ) -> Result<Decision, String> {
         let look = |world: &mut World| {
             let brokers = world.machines[self.node].loaded.brokers();
-            let (observed, values) = (world.cluster.observe(&brokers), world.cluster.values(&brokers));
+            let (observed, values) =
+                (Observed { scope, ..world.cluster.observe(&brokers) }, world.cluster.values(&brokers));
             Ok((world.decisions.decide)(&observed, &values, goal, throttle, mode, moving))
         };
         let decision = self.request(look).await;
@@ -216,9 +224,8 @@ impl World {
         self.note(event, |_| format!("{}: {effect:?}", name(node)));
         match effect {
             Effect::Save(_) => panic!("the worker stores that"),
-            Effect::Alter(alteration) | Effect::Cordon(alteration) | Effect::Restore(alteration) => {
-                self.cluster.alter(alteration)
-            }
+            Effect::Cordon(alteration) => self.cluster.alter(alteration),
+            Effect::Alter(all) | Effect::Restore(all) => all.into_iter().for_each(|it| self.cluster.alter(it)),
             Effect::Reassign(targets) => {
                 let each = targets.into_iter().map(|(of, to)| self.cluster.reassign(&of, to, &mut self.rng));
                 return each.collect::<Vec<_>>().into_iter().collect();

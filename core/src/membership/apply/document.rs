@@ -15,7 +15,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
-use crate::membership::moves::{Mode, Moving};
+use crate::membership::moves::{Memory, Mode, Moving};
 use crate::membership::report::NodeReport;
 use crate::model::documents::APPLY;
 use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
@@ -306,7 +306,7 @@ impl Change {
         let rank = self.workers.iter().position(|worker| worker == node.as_str()).filter(|_| self.beat == beat);
         let Some(rank) = rank else { return false };
         self.workers.rotate_left(rank);
-        (self.beat, self.moving) = (beat + 1, moving.clone());
+        (self.beat, self.moving) = (beat + 1, Moving { memory: Memory::default(), ..moving.clone() });
         true
     }
 

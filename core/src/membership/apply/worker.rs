@@ -4,7 +4,7 @@
 //! Effects: through `Documents` and the `Site`.
 
 use crate::cluster::documents::roll::RollDoc;
-use crate::membership::moves::{Decision, Effect, Mode, Moving};
+use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
 use crate::membership::placement::Goal;
 use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
@@ -19,7 +19,14 @@ use super::tasks::{Action, Task};
 pub trait Site {
     async fn examine(&mut self) -> Result<NodeReport, String>;
     /// Reads the cluster, and decides one round of the moves.
-    async fn look(&mut self, goal: &Goal, throttle: u64, mode: Mode, moving: &Moving) -> Result<Decision, String>;
+    async fn look(
+        &mut self,
+        goal: &Goal,
+        throttle: u64,
+        mode: Mode,
+        moving: &Moving,
+        scope: Scope,
+    ) -> Result<Decision, String>;
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String>;
     /// The `nodes` in the order of a rolling restart.
     async fn order(&mut self, nodes: &[NodeName], first: Option<&str>) -> Vec<NodeName>;
@@ -47,6 +54,9 @@ pub struct ApplyWorker<'a, D, S> {
     moving: Moving,
     /// The stage whose last round has left `moving`, which is then newer than the document.
     unsaved: Option<String>,
+    pace: Pace,
+    /// The last round of the moves wants the next one soon.
+    hurries: bool,
     order: Vec<NodeName>,
 }
 
@@ -98,15 +108,15 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             false => self.renew(change).await?,
         }
         self.unsaved = Some(change.flow.roll_id());
-        Ok(Turn::Repeats(waits))
+        Ok(if std::mem::take(&mut self.hurries) && waits.is_none() { Turn::Hurries } else { Turn::Repeats(waits) })
     }
 }
 
 impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
     /// `leaving` are the brokers that leave, or have left.
     pub fn new(documents: &'a D, site: S, tasks: TasksOfDuty, node: NodeName, leaving: Vec<BrokerId>) -> Self {
-        let (beat, moving, unsaved, order) = Default::default();
-        ApplyWorker { documents, site, tasks, node, leaving, beat, moving, unsaved, order }
+        let (beat, moving, unsaved, pace, hurries, order) = Default::default();
+        ApplyWorker { documents, site, tasks, node, leaving, beat, moving, unsaved, pace, hurries, order }
     }
 
     /// `None` if the task has given this node another duty.
@@ -175,8 +185,11 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
 
     async fn moves(&mut self, change: &Change, goal: &Goal, mode: Mode) -> Result<Round, String> {
         loop {
-            let had_batch = self.moving.has_batch();
-            let Decision { effects, moving, round } = self.site.look(goal, change.throttle, mode, &self.moving).await?;
+            let begun = self.documents.now();
+            let scope = self.pace.scope(begun, self.beat.map(|(_, at)| at), mode, &self.moving);
+            let Decision { effects, moving, round, hurries } =
+                self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
+            self.pace.has_looked(scope, begun, self.documents.now());
             for effect in effects {
                 if let Effect::Save(moving) = effect {
                     self.moving = moving;
@@ -187,8 +200,8 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                 }
             }
             self.moving = moving;
-            // A batch that was just chosen has nothing to wait for.
-            if had_batch || !self.moving.has_batch() {
+            if !self.moving.has_chosen() {
+                self.hurries = hurries && self.pace.allows_haste();
                 return Ok(round);
             }
         }

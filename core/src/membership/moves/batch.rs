@@ -1,7 +1,6 @@
-//! Which moves of a plan form the next batch, and how far each of them is.
+//! The moves of the batch, and how far each of them is.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,9 +10,7 @@ use crate::model::BrokerId;
 use super::{Observed, PartitionId};
 
 /// The batch is stored in a document that all nodes read.
-const MOST_MOVES: usize = 50;
-/// A pause waits for the end of the batch, and free space is checked only between batches.
-const BATCH_SECONDS: u64 = 300;
+pub(super) const MOST_MOVES: usize = 400;
 
 /// A move of the batch, with what is needed to cancel it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,13 +32,13 @@ pub(super) enum Phase {
 }
 
 impl Transfer {
-    /// `None` for a move that would change the replication factor, or whose replica does not exist yet.
+    /// `None` for a move that would lower the replication factor, or whose replica does not exist yet.
     pub(super) fn of(planned: &Move, observed: &Observed) -> Option<Transfer> {
         let (Move::Replicas { partition: position, .. } | Move::Directory { partition: position, .. }) = planned;
         let partition = observed.layout.partitions.get(*position)?;
         let (of, from) = ((partition.topic.clone(), partition.index), partition.replicas.clone());
         match planned {
-            Move::Replicas { to, .. } => (to.len() == from.len() && set(to).len() == to.len())
+            Move::Replicas { to, .. } => (to.len() >= from.len() && set(to).len() == to.len())
                 .then(|| Transfer::Replicas { of, from, to: to.clone() }),
             Move::Directory { broker, to, .. } => {
                 let from = observed.directory(*position, *broker)?.clone();
@@ -123,44 +120,16 @@ impl Transfer {
 
     /// The bytes that a move which has not ended must still copy.
     pub(super) fn bytes_left(&self, observed: &Observed) -> u64 {
-        let bytes = self.partition(observed).map_or(0, |partition| partition.bytes);
-        let copied = |broker| match self {
-            Transfer::Replicas { of, .. } => observed.sizes.get(&(of.clone(), broker)).copied(),
-            Transfer::Directory { .. } => Some(self.bytes_copied(observed)),
-        };
-        self.receivers().into_iter().map(|broker| bytes.saturating_sub(copied(broker).unwrap_or(0))).sum()
+        self.receivers().into_iter().map(|broker| self.bytes_left_on(broker, observed)).sum()
     }
-}
 
-/// The first of `moves` that are `possible`: at least one, and no more than each broker can send and receive in
-/// [`BATCH_SECONDS`].
-pub(super) fn choose(
-    moves: &[Move],
-    observed: &Observed,
-    throttle: u64,
-    possible: impl Fn(&Transfer) -> bool,
-) -> Vec<Transfer> {
-    let (mut batch, mut sent, mut received) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-    // One kind of move for each partition: the new leader epoch of a reassignment can stall a copy between directories.
-    let mut kinds = BTreeMap::new();
-    let is_alone = |it: &Transfer| *kinds.entry(it.id().clone()).or_insert(discriminant(it)) == discriminant(it);
-    let transfers = moves.iter().filter_map(|it| Transfer::of(it, observed)).filter(possible).filter(is_alone);
-    for transfer in transfers.take(MOST_MOVES) {
-        let (leader, bytes) = transfer.partition(observed).map_or((None, 0), |it| (it.leader, it.bytes));
-        let mut most = 0;
-        for receiver in transfer.receivers() {
-            let sender = if matches!(transfer, Transfer::Replicas { .. }) { leader } else { Some(receiver) };
-            for load in [sent.entry(sender).or_insert(0), received.entry(receiver).or_insert(0)] {
-                *load += bytes;
-                most = most.max(*load);
-            }
-        }
-        if most > throttle.saturating_mul(BATCH_SECONDS) && !batch.is_empty() {
-            break;
-        }
-        batch.push(transfer);
+    pub(super) fn bytes_left_on(&self, receiver: BrokerId, observed: &Observed) -> u64 {
+        let copied = match self {
+            Transfer::Replicas { of, .. } => observed.sizes.get(&(of.clone(), receiver)).copied().unwrap_or(0),
+            Transfer::Directory { .. } => self.bytes_copied(observed),
+        };
+        self.partition(observed).map_or(0, |partition| partition.bytes).saturating_sub(copied)
     }
-    batch
 }
 
 /// Removes the copies from `pending` whose directory is too full, after the `running` ones and those before them.

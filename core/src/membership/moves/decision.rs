@@ -1,26 +1,33 @@
 //! Decides one round of the moves.
 //!
-//! A batch takes several rounds: it is chosen; it is stored and its throttles are set; its moves start once the
-//! throttles have been read back; its leaders are elected; it ends. Only a round without a batch needs all topics.
+//! A move takes several rounds: it is chosen; it is stored in the batch and its throttles are set; it starts once the
+//! throttles have been read back; its leader is elected; it leaves the batch. No move waits for another one's steps.
+//! Only a round that chooses needs all topics.
 
 use std::collections::BTreeSet;
 
 use crate::cluster::documents::json::MAX_SIZE;
-use crate::membership::placement::{Goal, Partition, plan};
+use crate::membership::placement::{Goal, Layout, Partition, plan};
 use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
-use super::batch::{Phase, choose, keep_room, set, strays};
+use super::batch::{MOST_MOVES, Phase, keep_room, set, strays};
 use super::hindrance::Cause;
-use super::settings::{Wanted, alterations, claim, cordons, is_cordoned, throttles};
-use super::{Key, Moving, Observed, PartitionId, Transfer, Values};
+use super::pace::BETWEEN_PLANS;
+use super::portion::portion;
+use super::selection::{Load, choose, layout_after};
+use super::settings::{Wanted, alterations, are_set, claim, cordons, is_cordoned, record_size, requests, throttles};
+use super::state::Freed;
+use super::{Key, Moving, Observed, PartitionId, Scope, Transfer, Values};
 
 /// Elections take place a few at a time, so their number limits the length of a round.
 const MOST_ELECTIONS: usize = 52;
-/// For one batch. Each change of a leader can stall a copy.
+/// Until a copy ends. Each change of a leader can stall a copy.
 const MOST_RESTARTS: u8 = 5;
-/// The bytes of the shared document for the operator's lists. The rest is for the plan and the answers of the nodes.
+/// How many of the moves that have ended are looked for in old metadata.
+const MOST_ENDED: usize = 5 * MOST_MOVES;
+/// The bytes of the shared document for the records of topics. The rest is for the plan and the answers of the nodes.
 const MOST_SAVED: usize = MAX_SIZE / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,12 +43,12 @@ pub enum Mode {
 pub enum Effect {
     /// Stores this state in the shared document, and makes it the present one.
     Save(Moving),
-    /// The broker may be down if it leaves.
-    Alter(Alteration),
+    /// Of several topics, or of one broker. That may be down if it leaves.
+    Alter(Vec<Alteration>),
     /// As `Alter`, but the moves continue if it fails: the next plan has the partitions that were created meanwhile.
     Cordon(Alteration),
     /// As `Alter`, but the round continues if Kafka refuses it. Only reading the value back proves that it is restored.
-    Restore(Alteration),
+    Restore(Vec<Alteration>),
     /// `None` cancels the reassignment.
     Reassign(Vec<(PartitionId, Option<Vec<BrokerId>>)>),
     /// If the replica is in the directory `to`, this cancels its move.
@@ -59,6 +66,8 @@ pub struct Decision {
     /// Done means that the throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only
     /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains.
     pub round: Round,
+    /// Moves or elections are ready to follow, so the next round should not wait long.
+    pub hurries: bool,
 }
 
 pub fn decide(
@@ -69,10 +78,42 @@ pub fn decide(
     mode: Mode,
     moving: &Moving,
 ) -> Decision {
-    let (next, actions, reopened) = (moving.clone(), Vec::new(), BTreeSet::new());
-    let mut it = Decider { observed, values, goal, mode, next, actions, reopened, waits: None };
-    if mode == Mode::Run && !moving.is_begun {
-        it.fit_batch();
+    let (next, (actions, reopened, copying)) = (moving.clone(), Default::default());
+    let mut it = Decider {
+        observed,
+        values,
+        goal,
+        throttle,
+        mode,
+        next,
+        actions,
+        reopened,
+        copying,
+        waits: None,
+        hurries: false,
+    };
+    let has_grown = it.admit();
+    let (had_batch, is_glance) = (it.next.has_batch(), observed.scope == Scope::Glance && !has_grown);
+    if had_batch {
+        it.follow_batch(is_glance);
+    }
+    let has_ended = had_batch && !it.next.has_batch();
+    // A restart counts even if a later effect fails.
+    let must_save = has_grown || it.next.restarts > moving.restarts;
+    let plans = mode == Mode::Run && observed.scope == Scope::Whole && !moving.has_chosen() && !must_save;
+    match (plans, had_batch) {
+        (true, false) => it.begin_batch(),
+        (true, true) if !has_ended && it.next.memory.may_grow => it.extend_batch(),
+        _ => {}
+    }
+    // Copies that were taken up run already, and an abort cancels only those that are stored.
+    let is_taken_up = !had_batch && it.next.has_batch();
+    // The next round reads what the new state needs. Most throttles stay from one batch to the next.
+    if is_glance || is_taken_up || it.next.has_chosen() || (has_ended && it.waits.is_none()) {
+        let effects = is_taken_up.then(|| Effect::Save(it.next.clone())).into_iter().chain(it.actions).collect();
+        // What a glance waits for is mostly a broker that has not seen the last write, and a reason is a write too.
+        let round = it.waits.filter(|_| !is_glance).map_or(Round::Continues, Round::Waits);
+        return Decision { effects, moving: it.next, round, hurries: it.hurries };
     }
     let is_throttled = |transfer: &&Transfer| match mode {
         Mode::Run => true,
@@ -80,100 +121,141 @@ pub fn decide(
         Mode::Abort => false,
     };
     let wanted = throttles(&Vec::from_iter(it.next.batch.iter().filter(is_throttled).cloned()), observed, throttle);
-    match (moving.has_batch(), mode) {
-        (true, _) => it.follow_batch(&wanted),
-        (false, Mode::Run) => it.choose_batch(throttle),
-        (false, Mode::Pause | Mode::Abort) => {}
-    }
-    // The next round reads what the new state needs. Most throttles stay from one batch to the next.
-    if it.next.has_batch() != moving.has_batch() && it.waits.is_none() {
-        // Copies that were taken up run already, and an abort cancels only those that are stored.
-        let effects = Vec::from_iter(it.next.is_begun.then(|| Effect::Save(it.next.clone())));
-        return Decision { effects, moving: it.next, round: Round::Continues };
-    }
-    let is_idle = !moving.has_batch() && it.actions.is_empty() && it.waits.is_none();
-    let mut effects = it.claim(&wanted, is_idle, moving.restarts);
+    let is_idle = !had_batch && (plans || mode != Mode::Run) && it.actions.is_empty() && it.waits.is_none();
+    let mut effects = it.claim(&wanted, is_idle, must_save);
     let is_restored = it.restore(&wanted, is_idle, &mut effects);
     effects.append(&mut it.actions);
     let round = it.waits.map_or(if is_idle && is_restored { Round::Done } else { Round::Continues }, Round::Waits);
     if round == Round::Done && mode != Mode::Pause {
         it.next.progress = None;
     }
-    Decision { effects, moving: it.next, round }
+    Decision { effects, moving: it.next, hurries: it.hurries && round == Round::Continues, round }
 }
 
 struct Decider<'a> {
     observed: &'a Observed,
     values: &'a Values,
     goal: &'a Goal,
+    throttle: u64,
     mode: Mode,
     next: Moving,
     /// The effects on partitions. They follow those on settings.
     actions: Vec<Effect>,
     /// The brokers whose cordon keeps a move from being cancelled.
     reopened: BTreeSet<BrokerId>,
+    /// The moves of the batch that run or can start.
+    copying: Vec<Transfer>,
     waits: Option<String>,
+    hurries: bool,
 }
 
 impl Decider<'_> {
-    fn choose_batch(&mut self, throttle: u64) {
+    fn begin_batch(&mut self) {
         let (observed, goal) = (self.observed, self.goal);
-        let strays = strays(observed, goal);
-        let is_begun = !strays.is_empty();
-        self.waits = if is_begun { None } else { self.obstacle(&[]) };
+        self.copying = strays(observed, goal);
+        (self.next.batch, self.next.is_begun, self.next.restarts) = (self.copying.clone(), !self.copying.is_empty(), 0);
+        if !self.next.has_batch() {
+            self.waits = self.obstacle(&[]).or_else(|| self.outdated());
+        }
         if self.waits.is_some() {
             return;
         }
-        let placement = plan(&observed.layout, goal);
-        let batch =
-            if is_begun { strays } else { choose(&placement.moves, observed, throttle, |it| self.is_possible(it)) };
-        let bytes: u64 = batch.iter().map(|transfer| transfer.bytes_left(observed)).sum();
-        // The plan lacks a copy that was taken up although its target is too full.
-        let all = placement.moves.iter().filter_map(|it| Transfer::of(it, observed));
-        let planned = Vec::from_iter(all.filter(|it| batch.contains(it)));
-        let whole: u64 = planned.iter().map(|it| it.bytes_left(observed) + it.bytes_copied(observed)).sum();
-        self.next.later = (placement.moves.len() - planned.len(), placement.bytes.saturating_sub(whole));
-        self.report(batch.len(), bytes);
-        (self.next.batch, self.next.is_begun, self.next.restarts) = (batch, is_begun, 0);
-        if self.next.has_batch() {
+        let (planned, unplaced) = self.plan(&observed.layout);
+        if self.next.has_batch() || self.choose(&planned) {
             return;
         }
         let of_new = |it: &&Partition| it.replicas.first().is_some_and(|first| goal.fill.contains(first));
         self.elect(observed.layout.partitions.iter().filter(of_new).collect());
-        if !placement.unplaced.is_empty() {
-            self.waits = Some(placement.unplaced.join("; "));
-        } else if !placement.moves.is_empty() {
-            let hindrance =
-                placement.moves.iter().find_map(|it| Transfer::of(it, observed)?.cannot_start(observed, goal));
+        if !unplaced.is_empty() {
+            self.waits = Some(unplaced.join("; "));
+        } else if self.next.later.0 > 0 {
+            let hindrance = planned.iter().find_map(|it| it.cannot_start(observed, goal));
             self.waits = Some(hindrance.map_or("no remaining move is valid".to_owned(), |it| it.to_string()));
         }
     }
 
-    /// Leaves those topics to later batches whose lists would make the shared document too large. A batch is chosen
-    /// before their settings are read.
-    fn fit_batch(&mut self) {
-        let Moving { batch, saved, later, .. } = &mut self.next;
-        let mut used: usize = saved.iter().filter_map(|it| it.theirs()).map(|it| it.len()).sum();
-        let mut topics: BTreeSet<Resource> = saved.iter().map(|it| it.on.clone()).collect();
-        let first = batch.first().map(|it| it.id().0.clone());
-        batch.retain(|transfer| {
-            let on = Resource::Topic(transfer.id().0.clone());
-            let lists = [Key::Leaders, Key::Followers].map(|key| self.values.get(&on)?.get(key.name()));
-            let size: usize = lists.into_iter().flatten().map(String::len).sum();
-            if topics.contains(&on) || matches!(transfer, Transfer::Directory { .. }) {
+    fn extend_batch(&mut self) {
+        if self.outdated().is_none() {
+            let (planned, _) = self.plan(&layout_after(&self.copying, self.observed));
+            self.choose(&planned);
+        }
+    }
+
+    /// Why the metadata is too old for a plan. It may come from another broker than that of the last round.
+    fn outdated(&self) -> Option<String> {
+        let reassignments = self.next.batch.iter().filter(|it| matches!(it, Transfer::Replicas { .. }));
+        let mut all = self.next.memory.ended.iter().chain(reassignments);
+        Some(all.find(|it| it.phase(self.observed) == Phase::Unknown)?.waits(Cause::Unknown)?.to_string())
+    }
+
+    /// Returns the valid moves of a new plan, and why replicas have no place.
+    fn plan(&mut self, layout: &Layout) -> (Vec<Transfer>, Vec<String>) {
+        let (observed, placement) = (self.observed, plan(layout, self.goal));
+        let planned = Vec::from_iter(placement.moves.iter().filter_map(|it| Transfer::of(it, observed)));
+        // The plan has the copies between directories that run, unless their target is too full.
+        let is_planned = |it: &&Transfer| matches!(it, Transfer::Directory { .. }) && planned.contains(it);
+        let running = Vec::from_iter(self.copying.iter().filter(is_planned));
+        let whole: u64 = running.iter().map(|it| it.bytes_left(observed) + it.bytes_copied(observed)).sum();
+        let later = (placement.moves.len() - running.len(), placement.bytes.saturating_sub(whole));
+        let (before, memory) = (std::mem::replace(&mut self.next.later, later), &mut self.next.memory);
+        memory.revised.0 += later.0 as i128 - before.0 as i128;
+        memory.revised.1 += i128::from(later.1) - i128::from(before.1);
+        memory.freed = Freed::Nothing;
+        self.report();
+        (planned, placement.unplaced)
+    }
+
+    /// Returns whether any move was chosen.
+    fn choose(&mut self, planned: &[Transfer]) -> bool {
+        let possible = Vec::from_iter(planned.iter().filter(|it| self.is_possible(it)).cloned());
+        let load = Load::of(&self.copying, self.observed);
+        self.next.memory.chosen = choose(&possible, &self.next.batch, load, self.throttle);
+        self.next.has_chosen()
+    }
+
+    /// Adds the chosen moves to the batch, and returns whether it has grown. Topics whose lists would make the shared
+    /// document too large are left for later: a move is chosen before the settings of its topic are read.
+    fn admit(&mut self) -> bool {
+        let (observed, Moving { batch, is_begun, saved, later, memory, .. }) = (self.observed, &mut self.next);
+        let mut chosen = std::mem::take(&mut memory.chosen);
+        // kafka-node 0.3.0 stores the chosen moves as a batch that has not begun.
+        if !*is_begun {
+            *later = (later.0 + batch.len(), later.1 + batch.iter().map(|it| it.bytes_left(observed)).sum::<u64>());
+            chosen.append(batch);
+        }
+        // Before a move is stored, every change of its partition is that of another program.
+        chosen.retain(|it| self.mode == Mode::Run && it.phase(observed) == Phase::Pending);
+        let size = |topic: &str, list: Option<&String>| record_size(topic) + list.map_or(0, String::len);
+        let (mut used, mut topics) = (0, BTreeSet::new());
+        for record in saved.iter() {
+            let Resource::Topic(topic) = &record.on else { continue };
+            used += size(topic, record.theirs().as_ref());
+            topics.insert(topic.clone());
+        }
+        let first = chosen.first().map(|it| it.id().0.clone());
+        chosen.retain(|transfer| {
+            let topic = &transfer.id().0;
+            let settings = self.values.get(&Resource::Topic(topic.clone()));
+            let lists =
+                [Key::Leaders, Key::Followers].map(|key| size(topic, settings.and_then(|it| it.get(key.name()))));
+            if topics.contains(topic) || matches!(transfer, Transfer::Directory { .. }) {
                 return true;
-            } else if used + size > MOST_SAVED {
-                *later = (later.0 + 1, later.1 + transfer.bytes_left(self.observed));
+            } else if used + lists[0] + lists[1] > MOST_SAVED {
                 return false;
             }
-            used += size;
-            topics.insert(on)
+            used += lists[0] + lists[1];
+            topics.insert(topic.clone())
         });
+        let (count, bytes) = (chosen.len(), chosen.iter().map(|it| it.bytes_left(observed)).sum());
+        *later = (later.0.saturating_sub(count), later.1.saturating_sub(bytes));
+        batch.append(&mut chosen);
+        *is_begun = !batch.is_empty();
         self.waits = first.filter(|_| batch.is_empty()).map(|topic| {
             format!(
                 "the throttled replicas of topic {topic} do not fit into the stored plan; if that lasts, delete them"
             )
         });
+        count > 0
     }
 
     /// Why no move may start, apart from the moves that are `running`.
@@ -192,14 +274,11 @@ impl Decider<'_> {
         transfer.cannot_start(self.observed, self.goal).is_none()
     }
 
-    fn follow_batch(&mut self, wanted: &Wanted) {
-        let (observed, batch, is_begun) = (self.observed, self.next.batch.clone(), self.next.is_begun);
+    fn follow_batch(&mut self, is_glance: bool) {
+        let (observed, batch) = (self.observed, self.next.batch.clone());
         let phases: Vec<Phase> = batch.iter().map(|transfer| self.phase(transfer)).collect();
-        // Before the batch is stored, every change of its partitions is that of another program.
         let in_phase = |wanted: Phase| -> Vec<&Transfer> {
-            let each =
-                batch.iter().zip(&phases).filter(|(_, it)| **it == wanted && (is_begun || wanted == Phase::Pending));
-            each.map(|(transfer, _)| transfer).collect()
+            batch.iter().zip(&phases).filter(|(_, it)| **it == wanted).map(|(transfer, _)| transfer).collect()
         };
         let (running, unknown) = (in_phase(Phase::Running), in_phase(Phase::Unknown));
         let may_start = self.mode == Mode::Run && self.obstacle(&running).is_none();
@@ -207,40 +286,73 @@ impl Decider<'_> {
         pending.retain(|transfer| may_start && self.is_possible(transfer));
         keep_room(&mut pending, &running, observed);
 
-        let copying = || running.iter().chain(&pending);
-        self.report(copying().count(), copying().map(|transfer| transfer.bytes_left(observed)).sum());
+        self.copying = running.iter().chain(&pending).map(|it| (*it).clone()).collect();
         let mut is_open = !(running.is_empty() && unknown.is_empty() && pending.is_empty());
         let (cancelled, awaited): (Vec<_>, Vec<_>) = running.iter().copied().partition(|it| self.gives_up(it));
         let awaited = [awaited, unknown].concat();
         let hindrance = awaited.iter().find_map(|transfer| transfer.cannot_end(observed));
         self.waits = self.waits.take().or(hindrance.map(|it| it.to_string()));
-        self.discard_stalled(&awaited);
+        if !is_glance {
+            self.discard_stalled(&awaited);
+        }
         // While replicas are copied for the goal, the progress says enough.
-        if let Some(first) = awaited.first().filter(|_| self.mode != Mode::Run || copying().count() == 0) {
+        if let Some(first) = awaited.first().filter(|_| self.mode != Mode::Run || self.copying.is_empty()) {
             let cause = if running.contains(first) { Cause::Copying } else { Cause::Unknown };
             self.waits = self.waits.take().or(first.waits(cause).map(|it| it.to_string()));
         }
         if self.mode == Mode::Pause {
             self.cancel(&cancelled, &in_phase(Phase::Obsolete));
         }
+        let is_displaced = |it: &&Transfer| {
+            matches!(it, Transfer::Replicas { .. }) && it.partition(observed).is_some_and(|it| self.is_displaced(it))
+        };
+        let displaced = Vec::from_iter(in_phase(Phase::Complete).into_iter().filter(is_displaced));
         if self.mode == Mode::Abort {
             let ended = [in_phase(Phase::Complete), in_phase(Phase::Obsolete)].concat();
             is_open |= self.cancel(&cancelled, &ended);
         } else {
-            let complete = in_phase(Phase::Complete).into_iter().filter(|it| matches!(it, Transfer::Replicas { .. }));
-            self.elect(complete.filter_map(|transfer| transfer.partition(observed)).collect());
-            let disputed = wanted.keys().find(|(on, _)| !self.values.contains_key(on)).filter(|_| !pending.is_empty());
-            if let Some((on, _)) = disputed {
-                self.waits = Some(format!(
-                    "the brokers report different throttles for {on}; if that lasts, restart the newest broker"
-                ));
-            } else if is_begun && claim(&mut self.next.saved.clone(), wanted, self.values).is_empty() {
-                self.start(&pending);
+            self.elect(displaced.iter().filter_map(|transfer| transfer.partition(observed)).collect());
+            let unelected = displaced.get(MOST_ELECTIONS..).unwrap_or_default();
+            self.hurries = self.mode == Mode::Run && !unelected.is_empty();
+            self.start(&pending, &[&running[..], unelected].concat());
+        }
+        // A pause and an abort need the moves that they have cancelled, to restore the order of the replicas.
+        let (mut kept, mut gone) = (Vec::new(), Vec::new());
+        for (transfer, phase) in batch.iter().zip(phases.iter().copied()) {
+            let stays = match phase {
+                Phase::Running | Phase::Unknown => true,
+                Phase::Pending => pending.contains(&transfer) || self.mode == Mode::Abort,
+                Phase::Complete => displaced.contains(&transfer) || self.mode != Mode::Run,
+                Phase::Obsolete => self.mode != Mode::Run,
+            };
+            match stays && (is_open || !self.actions.is_empty()) {
+                true => kept.push(transfer.clone()),
+                false => gone.push((transfer, phase)),
             }
         }
-        if !is_open && self.actions.is_empty() {
-            (self.next.batch, self.next.is_begun) = (Vec::new(), false);
+        (self.next.is_begun, self.next.batch) = (!kept.is_empty(), kept);
+        self.release(&gone);
+        self.next.memory.may_grow = may_start && self.next.later.0 > 0;
+        self.report();
+    }
+
+    /// Accounts for the moves that have left the batch.
+    fn release(&mut self, gone: &[(&Transfer, Phase)]) {
+        let (observed, Moving { later, restarts, memory, .. }) = (self.observed, &mut self.next);
+        let (load, reserve) =
+            (Load::of(&self.copying, observed), self.throttle.saturating_mul(BETWEEN_PLANS.as_secs()));
+        for (transfer, phase) in gone {
+            let have_work = transfer.receivers().iter().map(|it| load.bytes_to(*it)).min() > Some(reserve);
+            memory.freed = memory.freed.max(if have_work { Freed::Place } else { Freed::Broker });
+            match (transfer, phase) {
+                (_, Phase::Pending) => *later = (later.0 + 1, later.1 + transfer.bytes_left(observed)),
+                (Transfer::Replicas { .. }, _) => memory.ended.push((*transfer).clone()),
+                // Not in a round that starts a copy again, which has to count.
+                (Transfer::Directory { .. }, Phase::Complete) if observed.stalled.is_empty() => *restarts = 0,
+                (Transfer::Directory { .. }, _) => {}
+            }
         }
+        memory.ended.drain(..memory.ended.len().saturating_sub(MOST_ENDED));
     }
 
     /// A move between the directories of a broker that is down must not block its removal.
@@ -292,10 +404,21 @@ impl Decider<'_> {
         self.next.restarts = self.next.restarts.saturating_add(u8::from(self.actions.len() > before));
     }
 
-    fn start(&mut self, pending: &[&Transfer]) {
+    /// Starts the next portion of the `pending` moves whose throttles have been read back.
+    fn start(&mut self, pending: &[&Transfer], running: &[&Transfer]) {
+        let (observed, values, throttle) = (self.observed, self.values, self.throttle);
+        let wanted = |transfer: &Transfer| throttles(std::slice::from_ref(transfer), observed, throttle);
+        let copies = pending.iter().filter(|it| matches!(it, Transfer::Replicas { .. }) && !it.receivers().is_empty());
+        if let Some(on) = copies.map(|it| Resource::Topic(it.id().0.clone())).find(|on| !values.contains_key(on)) {
+            self.waits = Some(format!(
+                "the brokers report different throttles for {on}; if that lasts, restart the newest broker"
+            ));
+        }
+        let starting = portion(pending, running, observed, |it| are_set(&wanted(it), values));
+        self.hurries |= starting.len() < pending.len();
         let mut targets = Vec::new();
-        for transfer in pending {
-            match (*transfer).clone() {
+        for transfer in starting {
+            match transfer.clone() {
                 Transfer::Replicas { of, to, .. } => targets.push((of, Some(to))),
                 Transfer::Directory { of, broker, to, .. } => self.actions.push(Effect::MoveLog { of, broker, to }),
             }
@@ -349,26 +472,28 @@ impl Decider<'_> {
         is_open
     }
 
+    /// Whether the preferred leader could lead, but does not.
+    fn is_displaced(&self, it: &Partition) -> bool {
+        let can_lead = |first: &BrokerId| it.in_sync.contains(first) && self.observed.is_up(*first);
+        it.replicas.first().is_some_and(|first| can_lead(first) && it.leader != Some(*first))
+    }
+
     fn elect(&mut self, partitions: Vec<&Partition>) {
-        let displaced = partitions.into_iter().filter_map(|it| {
-            let first = *it.replicas.first()?;
-            let can_lead = it.in_sync.contains(&first) && self.observed.is_up(first);
-            (can_lead && it.leader != Some(first)).then(|| ((it.topic.clone(), it.index), first))
-        });
-        let displaced: Vec<_> = displaced.take(MOST_ELECTIONS).collect();
+        let displaced = partitions.into_iter().filter(|it| self.is_displaced(it)).take(MOST_ELECTIONS);
+        let displaced = Vec::from_iter(displaced.map(|it| ((it.topic.clone(), it.index), it.replicas[0])));
         self.actions.extend((!displaced.is_empty()).then_some(Effect::Elect(displaced)));
     }
 
     /// Sets the progress from what is left of the batch.
-    fn report(&mut self, partitions: usize, bytes: u64) {
-        let (partitions_left, bytes_left) = (self.next.later.0 + partitions, self.next.later.1 + bytes);
+    fn report(&mut self) {
+        let bytes: u64 = self.copying.iter().map(|transfer| transfer.bytes_left(self.observed)).sum();
+        let (partitions_left, bytes_left) = (self.next.later.0 + self.copying.len(), self.next.later.1 + bytes);
         self.next.progress = Some(MoveProgress { partitions_left, bytes_left, ..MoveProgress::default() });
     }
 
-    /// The effects that set the cordons and these throttles, after the one that stores how to undo them. That one also
-    /// stores a restart beyond the `stored_restarts`, which counts even if a later effect fails.
-    fn claim(&mut self, wanted: &Wanted, is_idle: bool, stored_restarts: u8) -> Vec<Effect> {
-        let before = Moving { restarts: stored_restarts, ..self.next.clone() };
+    /// The effects that set the cordons and these throttles, after the one that stores how to undo them.
+    fn claim(&mut self, wanted: &Wanted, is_idle: bool, must_save: bool) -> Vec<Effect> {
+        let before = self.next.saved.clone();
         for record in &mut self.next.saved {
             if let Some(settings) = self.values.get(&record.on) {
                 record.notice(settings);
@@ -376,10 +501,9 @@ impl Decider<'_> {
         }
         let cordons = if self.mode == Mode::Run { cordons(self.goal, self.observed, !is_idle) } else { Wanted::new() };
         let cordons = claim(&mut self.next.saved, &cordons, self.values).into_iter().map(Effect::Cordon);
-        let throttles = claim(&mut self.next.saved, wanted, self.values).into_iter().map(Effect::Alter);
-        self.next.is_begun = self.next.has_batch();
-        let save = (self.next != before).then(|| Effect::Save(self.next.clone()));
-        save.into_iter().chain(cordons).chain(throttles).collect()
+        let throttles = claim(&mut self.next.saved, wanted, self.values);
+        let save = (must_save || self.next.saved != before).then(|| Effect::Save(self.next.clone()));
+        save.into_iter().chain(cordons).chain(requests(&throttles).map(Effect::Alter)).collect()
     }
 
     /// Restores the settings that are no longer needed. Returns whether all of them have been read back, but a pause
@@ -427,8 +551,9 @@ impl Decider<'_> {
         });
         // One is repeated last, so that a refusal is reported, but blocks nothing else.
         let alterations = alterations(changes);
-        self.actions.extend(alterations.iter().find(|it| open.contains(&it.resource)).cloned().map(Effect::Alter));
-        effects.extend(alterations.into_iter().map(Effect::Restore));
+        let repeated = alterations.iter().find(|it| open.contains(&it.resource));
+        self.actions.extend(repeated.map(|it| Effect::Alter(vec![it.clone()])));
+        effects.extend(requests(&alterations).map(Effect::Restore));
         is_restored && open.is_empty()
     }
 }

@@ -1,4 +1,4 @@
-//! Decides how the moves that `placement` plans are carried out: in batches and under a throttle.
+//! Decides how the moves that `placement` plans are carried out: on all brokers at once, under a throttle.
 //!
 //! The work is a series of rounds. In each, the program reads the cluster, `decision` decides, and the program performs
 //! the effects. A round may be interrupted after any effect, and another node may do the next one.
@@ -7,7 +7,10 @@ mod batch;
 mod decision;
 mod feasibility;
 mod hindrance;
+mod pace;
+mod portion;
 mod progress;
+mod selection;
 mod settings;
 mod stalls;
 mod state;
@@ -15,10 +18,11 @@ mod state;
 pub use batch::{Transfer, running};
 pub use decision::{Decision, Effect, Mode, decide};
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
+pub use pace::{Pace, Scope};
 pub use progress::Meter;
 pub use settings::{Key, Saved, Values};
 pub use stalls::Stalls;
-pub use state::{Moving, Observed};
+pub use state::{Memory, Moving, Observed};
 
 pub use crate::model::PartitionId;
 pub use crate::workflow::Round;

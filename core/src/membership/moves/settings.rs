@@ -19,6 +19,10 @@ use super::{Observed, Transfer};
 const PIECE: usize = 125;
 /// In a list: all replicas, or all directories.
 const ALL: &str = "*";
+/// How many of its last values for a setting kafka-node recognises. Brokers may show one several writes later.
+const REMEMBERED: usize = 4;
+/// The number of topics whose settings one request changes.
+const TOPICS_AT_ONCE: usize = 50;
 
 /// The dynamic settings of the brokers, and of the topics in the batch and in [`Saved`]. A resource is missing if its
 /// settings are unknown.
@@ -102,6 +106,11 @@ impl Saved {
     }
 }
 
+/// About the bytes of a topic's [`Saved`] in the document, without the operator's value.
+pub(super) fn record_size(topic: &str) -> usize {
+    topic.len() + 100
+}
+
 fn pieces(value: Option<&String>) -> Vec<String> {
     let Some(value) = value else { return Vec::new() };
     // A document cannot store a line break. Kafka reads it like a space.
@@ -140,6 +149,14 @@ pub(super) fn throttles(batch: &[Transfer], observed: &Observed, rate: u64) -> W
     wanted
 }
 
+/// Whether the cluster has these throttles.
+pub(super) fn are_set(wanted: &Wanted, values: &Values) -> bool {
+    wanted.iter().all(|((on, key), items)| {
+        let present = values.get(on).and_then(|settings| settings.get(key.name()));
+        present.is_some_and(|list| list == ALL || items.iter().all(|item| list.split(',').any(|it| it == item)))
+    })
+}
+
 /// The cordons of the brokers that leave, and `with_directories` of the directories that are removed.
 pub(super) fn cordons(goal: &Goal, observed: &Observed, with_directories: bool) -> Wanted {
     let mut wanted = Wanted::new();
@@ -169,9 +186,9 @@ pub(super) fn claim(saved: &mut Vec<Saved>, wanted: &Wanted, values: &Values) ->
             continue;
         }
         if !record.ours.contains(&checksum(&value)) {
-            // The request with the last value may still be on its way.
-            let needed = [present.map(|it| checksum(it)), record.ours.last().copied()];
-            record.ours.retain(|it| needed.contains(&Some(*it)));
+            let (old, present) = (record.ours.len().saturating_sub(REMEMBERED - 1), present.map(|it| checksum(it)));
+            let each = record.ours.iter().copied().enumerate();
+            record.ours = each.filter(|(at, it)| *at >= old || Some(*it) == present).map(|(_, it)| it).collect();
             record.ours.push(checksum(&value));
         }
         match position {
@@ -188,6 +205,13 @@ pub(super) fn alterations(changes: Vec<(Resource, Key, Option<String>)>) -> Vec<
     let mut all: BTreeMap<Resource, BTreeMap<_, _>> = BTreeMap::new();
     changes.into_iter().for_each(|(on, key, value)| drop(all.entry(on).or_default().insert(key.name(), value)));
     all.into_iter().map(|(resource, values)| Alteration { resource, values }).collect()
+}
+
+/// The alterations of each request: that of one broker, which only it accepts, or those of several topics.
+pub(super) fn requests(alterations: &[Alteration]) -> impl Iterator<Item = Vec<Alteration>> {
+    let is_topic = |it: &Alteration| matches!(it.resource, Resource::Topic(_));
+    let kinds = alterations.chunk_by(move |a, b| is_topic(a) && is_topic(b));
+    kinds.flat_map(|it| it.chunks(TOPICS_AT_ONCE)).map(<[_]>::to_vec)
 }
 
 pub(super) fn is_cordoned(values: &Values, broker: BrokerId) -> bool {

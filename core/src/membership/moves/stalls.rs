@@ -14,13 +14,14 @@ use super::{Observed, PartitionId};
 const PATIENCE: Duration = Duration::from_secs(20);
 
 type Sizes = Vec<(PartitionId, u64)>;
+type Lag = (Vec<PartitionId>, u64);
 
 #[derive(Clone, Debug, Default)]
 pub struct Stalls {
     /// The future logs of each broker, and since when they have been unchanged.
     futures: BTreeMap<BrokerId, (Sizes, Moment)>,
-    /// The number of each broker's awaited replicas, the fewest bytes that they have lacked, and since when.
-    lags: BTreeMap<BrokerId, ((usize, u64), Moment)>,
+    /// Each broker's awaited replicas, the fewest bytes that they have lacked, and since when.
+    lags: BTreeMap<BrokerId, (Lag, Moment)>,
 }
 
 impl Stalls {
@@ -41,12 +42,13 @@ impl Stalls {
     /// The brokers whose targets of reassignments are out of sync, and have come no closer for twice [`PATIENCE`]: the
     /// throttles of both the leader and the follower delay them.
     pub fn behind(&mut self, now: Moment, observed: &Observed) -> BTreeSet<BrokerId> {
-        let mut present = BTreeMap::<BrokerId, (usize, u64)>::new();
+        let mut present = BTreeMap::<BrokerId, Lag>::new();
         for (of, targets) in &observed.reassignments {
             let Some(partition) = observed.position(of).map(|at| &observed.layout.partitions[at]) else { continue };
             for broker in targets.iter().filter(|it| !partition.in_sync.contains(it)) {
                 let (lag, size) = (present.entry(*broker).or_default(), observed.sizes.get(&(of.clone(), *broker)));
-                *lag = (lag.0 + 1, lag.1 + partition.bytes.saturating_sub(size.copied().unwrap_or(0)));
+                lag.0.push(of.clone());
+                lag.1 += partition.bytes.saturating_sub(size.copied().unwrap_or(0));
             }
         }
         let each = present.into_iter().map(|(broker, lag)| {

@@ -5,30 +5,72 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::membership::placement::Layout;
+use crate::model::settings::Resource;
 use crate::model::{BrokerId, MoveProgress};
 
-use super::{PartitionId, Saved, Transfer};
+use super::{PartitionId, Saved, Scope, Transfer};
 
 /// The part of the shared document that belongs to the moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Moving {
     pub progress: Option<MoveProgress>,
-    /// It stays complete until its last move has ended.
+    /// The moves that run, those that start next, and those whose leaders are still to be elected.
     pub batch: Vec<Transfer>,
     /// The batch has been stored, so its moves may have started.
     pub is_begun: bool,
-    /// How often stalled copies of the batch were started again.
+    /// How often stalled copies were started again since a copy has ended.
     pub restarts: u8,
     /// The partitions and bytes that the plan has after the batch.
     pub later: (usize, u64),
     /// The settings that kafka-node may have changed.
     pub saved: Vec<Saved>,
+    #[serde(skip)]
+    pub memory: Memory,
+}
+
+/// What one round tells the next one of the same process. Another process does without it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// The moves that join the batch once the settings of their topics have been read. They count as `later`.
+    pub(super) chosen: Vec<Transfer>,
+    /// The last reassignments that have left the batch.
+    pub(super) ended: Vec<Transfer>,
+    /// Moves are left for later, and nothing keeps them from starting.
+    pub(super) may_grow: bool,
+    pub(super) freed: Freed,
+    /// The partitions and bytes by which new plans have changed `later`. That is no progress.
+    pub(super) revised: (i128, i128),
+}
+
+/// What the moves have left behind that have ended since the last plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Freed {
+    #[default]
+    Nothing,
+    /// A place in the batch.
+    Place,
+    /// A broker that is about to have nothing to copy.
+    Broker,
 }
 
 impl Moving {
     pub fn has_batch(&self) -> bool {
         !self.batch.is_empty()
+    }
+
+    /// Whether moves wait to join the batch. The next round has nothing to wait for then.
+    pub fn has_chosen(&self) -> bool {
+        !self.memory.chosen.is_empty() || (self.has_batch() && !self.is_begun)
+    }
+
+    /// The topics whose partitions and settings the next round needs.
+    pub fn topics(&self) -> BTreeSet<&str> {
+        let saved = self.saved.iter().filter_map(|it| match &it.on {
+            Resource::Topic(name) => Some(name.as_str()),
+            Resource::Broker(_) | Resource::Cluster => None,
+        });
+        self.batch.iter().chain(&self.memory.chosen).map(|it| it.id().0.as_str()).chain(saved).collect()
     }
 
     /// Whether no batch runs, and no setting of kafka-node is left in the cluster.
@@ -39,6 +81,7 @@ impl Moving {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
+    pub scope: Scope,
     /// A partition that is being reassigned has its old and its new replicas.
     pub layout: Layout,
     /// The target of each reassignment in progress, whichever program started it.

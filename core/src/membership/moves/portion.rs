@@ -1,0 +1,61 @@
+//! Which moves of the batch start now. A broker creates logs and takes leaders over one after the other, and clients
+//! wait for a partition whose turn has not come.
+
+use std::collections::BTreeMap;
+
+use crate::model::BrokerId;
+
+use super::batch::set;
+use super::{Observed, Transfer};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    /// The broker has an old or a new replica.
+    Replica,
+    /// The move removes the leader, so Kafka makes this broker the leader at its end.
+    Heir,
+}
+
+impl Part {
+    /// The number of moves in which one broker has this part at a time. With ZooKeeper each takes the brokers much
+    /// longer, and the controller ends them one after the other anyway.
+    fn most(self, observed: &Observed) -> usize {
+        let most = match self {
+            Part::Replica => 100,
+            Part::Heir => 50,
+        };
+        if observed.uses_zookeeper { most / 2 } else { most }
+    }
+}
+
+/// The `pending` moves that are ready, and for which their brokers have time beside the `running` ones.
+pub(super) fn portion<'a>(
+    pending: &[&'a Transfer],
+    running: &[&Transfer],
+    observed: &Observed,
+    is_ready: impl Fn(&Transfer) -> bool,
+) -> Vec<&'a Transfer> {
+    let mut counts = BTreeMap::<(BrokerId, Part), usize>::new();
+    running.iter().flat_map(|it| parts(it, observed)).for_each(|part| *counts.entry(part).or_default() += 1);
+    let mut starts = pending.to_vec();
+    starts.retain(|transfer| {
+        let parts = parts(transfer, observed);
+        let starts = parts.iter().all(|it| counts.get(it).is_none_or(|count| *count < it.1.most(observed)))
+            && is_ready(transfer);
+        parts.into_iter().filter(|_| starts).for_each(|part| *counts.entry(part).or_default() += 1);
+        starts
+    });
+    starts
+}
+
+fn parts(transfer: &Transfer, observed: &Observed) -> Vec<(BrokerId, Part)> {
+    match transfer {
+        Transfer::Directory { broker, .. } => vec![(*broker, Part::Replica)],
+        Transfer::Replicas { from, to, .. } => {
+            let leader = transfer.partition(observed).and_then(|it| it.leader);
+            let heir = to.first().filter(|_| leader.is_some_and(|it| !to.contains(&it)));
+            let up = (&set(from) | &set(to)).into_iter().filter(|it| observed.is_up(*it));
+            up.map(|it| (it, Part::Replica)).chain(heir.map(|it| (*it, Part::Heir))).collect()
+        }
+    }
+}
