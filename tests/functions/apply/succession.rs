@@ -11,7 +11,7 @@ use kafka_node::membership::moves::Mode;
 use kafka_node::membership::placement::{Broker, Directory, Goal, Layout};
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb};
 
-use super::document::change;
+use super::document::{change, with_batch};
 
 fn restart(drains: &[&str]) -> Stage {
     let drains = drains.iter().map(|path| (BrokerId(1), (*path).to_owned())).collect();
@@ -104,4 +104,15 @@ fn unfinished_moves_keep_their_throttle() {
     assert_eq!(Request { throttle: Some(5), ..Request::default() }.throttle_after(&doc), 5);
     doc.change.iter_mut().for_each(|last| last.complete(""));
     assert_eq!(Request::default().throttle_after(&doc), 50 << 20);
+}
+
+#[test]
+fn a_worker_that_ends_moves_first_loads_the_planned_files_unless_the_change_has_not_got_that_far() {
+    let stages = [Stage::Reload { nodes: vec!["n1".to_owned()], servers: None }, Stage::Move { goal: Goal::default() }];
+    let reloads = |done| {
+        let mut change = Change { moving: with_batch(), ..change(&stages) };
+        change.flow.done = done;
+        of_duty(&change, &Duty::Halt(Mode::Abort), None, &[])[0] == Task::Try(Action::SameLoaded)
+    };
+    assert_eq!([reloads(0), reloads(1)], [false, true]);
 }

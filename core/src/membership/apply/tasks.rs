@@ -20,6 +20,8 @@ pub enum Task {
     Do(Action),
     /// Stops the change if the action has to wait.
     Require(Action),
+    /// Goes on if the action has to wait, or fails.
+    Try(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),
     /// Writes as the worker if its last write is old. That fails if another process has become the worker.
@@ -93,7 +95,12 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
         Duty::Work(stage) => {
             [guards(change, stage, roll), for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat()
         }
-        Duty::Halt(mode) => vec![Task::Moves(goal, *mode), Task::Rest],
+        Duty::Halt(mode) => {
+            // A worker that has booted with a wrong file may take a broker for down, and wait for its copies.
+            let has_moved = change.flow.stage().is_some_and(Stage::moves_replicas) && change.moving.has_batch();
+            let reload = (has_moved && has_reloaded(change)).then_some(Task::Try(Action::SameLoaded));
+            reload.into_iter().chain([Task::Moves(goal, *mode), Task::Rest]).collect()
+        }
         Duty::FollowOperator if change.flow.is_disobeyed(roll) || change.replaces(roll) => vec![Task::OrderRoll],
         Duty::FollowOperator => vec![Task::FollowRoll],
     }
@@ -116,6 +123,11 @@ pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Re
     Ok(None)
 }
 
+fn has_reloaded(change: &Change) -> bool {
+    let first_reload = change.flow.stages.iter().position(|stage| matches!(stage, Stage::Reload { .. }));
+    first_reload.is_none_or(|index| index < change.flow.done)
+}
+
 /// The proof that the node works with the configuration of the plan.
 fn guards(change: &Change, stage: &Stage, roll: Option<&RollDoc>) -> Vec<Task> {
     // Once a server is ready to restart together with the others, all of them have to.
@@ -124,9 +136,7 @@ fn guards(change: &Change, stage: &Stage, roll: Option<&RollDoc>) -> Vec<Task> {
     }
     // Moves that have begun harm no JVM, whatever the files say.
     let is_moving = matches!(stage, Stage::Move { .. }) && change.moving.progress.is_some();
-    let first_reload = change.flow.stages.iter().position(|stage| matches!(stage, Stage::Reload { .. }));
-    let has_reloaded = first_reload.is_none_or(|index| index < change.flow.done);
-    let actions = [(!is_moving).then_some(Action::SameFiles), has_reloaded.then_some(Action::SameLoaded)];
+    let actions = [(!is_moving).then_some(Action::SameFiles), has_reloaded(change).then_some(Action::SameLoaded)];
     actions.into_iter().flatten().map(Task::Require).collect()
 }
 

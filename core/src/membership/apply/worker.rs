@@ -136,6 +136,11 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                     return Ok(None);
                 }
             }
+            Task::Try(action) => {
+                if self.site.act(action, change, &mut self.moving, outcome).await == Ok(Round::Continues) {
+                    return Ok(Some(Round::Continues));
+                }
+            }
             Task::Moves(goal, mode) => return self.moves(change, goal, *mode).await.map(Some),
             Task::Renew => self.renew(change).await?,
             Task::Save => self.save(change, |_| {}).await?,
