@@ -19,6 +19,7 @@ mod notices;
 mod orphans;
 mod probes;
 mod reporter;
+mod safety_metric;
 mod saver;
 mod secrets;
 mod share;

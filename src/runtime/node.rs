@@ -11,7 +11,7 @@ mod control;
 
 use std::future::pending;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::{mpsc, oneshot};
@@ -32,18 +32,18 @@ use crate::model::{
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
-use crate::report::figures::{Measure, PeerFigures, SafetyFigures};
+use crate::report::figures::{Measure, PeerFigures};
 use crate::report::status::StatusReport;
-use crate::supervisor::{Action, Event, NodeView, Probe, SAFETY_LIMIT, Supervisor};
+use crate::supervisor::{Action, Event, NodeView, Probe, Supervisor};
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::applied::AppliedFile;
-use super::begin;
 use super::damaged::DamagedDocuments;
 use super::facts::{Facts, own_directories};
 use super::former::FormerSettings;
 use super::probes::Probes;
 use super::reporter::Reporter;
+use super::safety_metric::SafetyMetric;
 use super::secrets;
 use super::signal::SignalRequest;
 use super::voters::VoterFaults;
@@ -51,9 +51,6 @@ use super::watchdog::WatchdogState;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
-/// Interval between two safety checks (the gate) for the metrics. Each check starts a process that reads the state of
-/// the whole cluster.
-const SAFETY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long a reload waits for the probes of the disks, and an exit for the run file.
 const WRITES_LIMIT: Duration = Duration::from_secs(5);
@@ -109,9 +106,7 @@ pub(super) struct Node {
     reboot: Option<oneshot::Sender<SafetyOutcome>>,
     measure: Measure,
     facts: Facts,
-    /// The result of the last safety check for the metrics, and when that check started.
-    gate: Arc<Mutex<Option<SafetyFigures>>>,
-    safety_queried: Option<Instant>,
+    safety: SafetyMetric,
     /// This supervisor has seen a replica on its broker.
     had_replicas: bool,
 }
@@ -213,8 +208,7 @@ impl Node {
             reboot: None,
             measure: Measure::default(),
             facts: Facts::default(),
-            gate: Arc::default(),
-            safety_queried: None,
+            safety: SafetyMetric::default(),
             had_replicas: false,
         })
     }
@@ -307,7 +301,7 @@ impl Node {
         report.figures.response_times = self.probes.response_times();
         report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
         report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
-        report.figures.gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        report.figures.gate = self.safety.last();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
         let measured =
@@ -335,24 +329,6 @@ impl Node {
     /// The process of the broker, or of the quorum member on a node without a broker.
     fn main_jvm(&self) -> Option<i32> {
         self.children.pid(self.plan.config.this_node().roles.name())
-    }
-
-    /// Runs the safety check for the metrics if the last one is old enough. The next report contains the result.
-    fn query_safety(&mut self) {
-        if self.safety_queried.is_some_and(|asked| asked.elapsed() < SAFETY_INTERVAL) || self.supervisor.is_stopping() {
-            return;
-        }
-        self.safety_queried = Some(Instant::now());
-        let (gate, child) = (Arc::clone(&self.gate), self.reporter.child.clone());
-        spawn_blocking(move || {
-            let at = rfc3339_millis(SystemTime::now());
-            let denials = match child.gate(false, SAFETY_LIMIT) {
-                SafetyOutcome::Allowed(_) => Vec::new(),
-                SafetyOutcome::Denied(denials) => denials,
-            };
-            let restart_needed = begin::restart_needed();
-            *gate.lock().unwrap_or_else(PoisonError::into_inner) = Some(SafetyFigures { at, denials, restart_needed });
-        });
     }
 
     /// How the node ended, after all its services have stopped.

@@ -20,7 +20,10 @@ impl Node {
         match request {
             ControlRequest::Status(answer) => self.report(answer),
             ControlRequest::Metrics(answer) => {
-                self.query_safety();
+                if !self.supervisor.is_stopping() {
+                    let view = self.supervisor.view(self.reporter.clock.now());
+                    self.safety.refresh(&view, self.plan.config.nodes.len(), &self.reporter.child);
+                }
                 self.report(answer);
             }
             ControlRequest::Stop { now, uid, answer } => {
