@@ -6,15 +6,17 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::prober::BrokerProber;
 use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::client::kafka::settings::{Alteration, Resource};
-use kafka_node::model::Role;
+use kafka_node::model::{BrokerId, InSyncOutcome, Role};
 use nix::sys::signal::Signal;
 
 use super::bed::{Bed, pid_of, signal};
 use super::claims::say;
 use super::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
 use crate::budget;
+use crate::pause::pause;
 
 const LIMIT: Duration = Duration::from_secs(20);
 const SECOND_SERVER: &str = "[[node]]\nname = 'kafkanode1'\naddress = '127.0.57.1'\nid = 1\n\
@@ -135,4 +137,46 @@ fn a_stop_at_any_moment_of_a_restart_in_place_stops_the_node() {
             fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("emptied");
         }
     }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn count_by_samples(address: &str) {
+    let (mut broker, mut prober) = (BrokerClient::new(address.into()), BrokerProber::new(address.into(), BrokerId(1)));
+    let mut whole = BrokerProber::new(address.into(), BrokerId(1));
+    let counted = |outcome| match outcome {
+        InSyncOutcome::Seen(partitions) => partitions,
+        InSyncOutcome::Unreadable(error) => panic!("{error}"),
+    };
+    let mut until_it_leads = async |leads: u32| {
+        let began = Instant::now();
+        while counted(whole.in_sync(LIMIT).await).leads != leads {
+            assert!(began.elapsed() < START, "the broker does not lead {leads} partitions");
+            pause();
+        }
+    };
+    let mut create = async |name, partitions| {
+        broker.create_topic(&NewTopic { name, partitions, replicas: 1, configs: &[] }, START).await.expect("a topic");
+    };
+    create("large", 1000).await;
+    create("small", 1).await;
+    until_it_leads(1001).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001);
+    create("new", 1).await;
+    until_it_leads(1002).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001, "the sample has only the small topic");
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1002, "every second look reads all topics");
+    broker.delete_topic("small", START).await.expect("deleted");
+    until_it_leads(1001).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001, "a change in the sample counts at once");
+    assert!(!broker.metadata(None, LIMIT).await.expect("metadata").topics.contains_key("small"), "it was created");
+}
+
+#[test]
+fn a_sample_stands_for_a_large_cluster_and_creates_no_deleted_topic() {
+    budget::take(2, 30);
+    let mut bed = Bed::in_memory("127.0.159", 1, JAVA_17, "");
+    bed.start(1);
+    bed.until(1, "ready", START, ready);
+    count_by_samples("127.0.159.1:9092");
+    stop_all_cleanly(&mut bed, &[1]);
 }
