@@ -459,8 +459,8 @@ impl Node {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),
                     _ => (None, Progress::default()), // no other probe reads a process
                 };
-                let role = if let Probe::Progress { role, .. } = probe { role } else { Role::Kafka };
-                self.probes.start(probe, pid, reported, self.supervisor.is_at_rest(self.reporter.clock.now(), role));
+                let is_routine = self.supervisor.is_routine(self.reporter.clock.now(), &probe);
+                self.probes.start(probe, pid, reported, is_routine);
             }
             Action::AnswerAsZooKeeper { run } => {
                 if let (Some(pid), _) = self.children.progress(Role::Kafka, run) {

@@ -174,8 +174,8 @@ impl Probes {
     }
 
     /// Starts a probe. For [`Probe::Progress`], `reported` is the progress that the run's output reports, and `pid` is
-    /// its process. A JVM that `is_at_rest` is examined less closely.
-    pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress, is_at_rest: bool) {
+    /// its process. A probe that `is_routine` gets a cheap answer.
+    pub fn start(&mut self, probe: Probe, pid: Option<i32>, reported: Progress, is_routine: bool) {
         let role = match probe {
             Probe::Progress { role, .. } | Probe::QuorumMember { role, .. } => Some(role),
             _ => None, // one at a time, whatever it carries
@@ -194,7 +194,7 @@ impl Probes {
                 self.begin(kind, late, query);
             }
             Probe::InSync { run } => {
-                let query = self.query_in_sync(run, is_at_rest);
+                let query = self.query_in_sync(run, is_routine);
                 self.begin(kind, late, query);
             }
             Probe::Ensemble => self.begin(kind, late, self.query_ensemble()),
@@ -232,7 +232,7 @@ impl Probes {
                 self.begin_blocking(kind, move || Event::Progress {
                     role,
                     run,
-                    progress: with_counters(pid, reported, is_at_rest),
+                    progress: with_counters(pid, reported, is_routine),
                 });
             }
             Probe::SharedState { .. }
@@ -447,10 +447,10 @@ fn elect(child: &Child, journal: &Journal) -> bool {
 }
 
 /// Adds the counters of the kernel and the JVM to the progress that the output reports.
-fn with_counters(pid: Option<i32>, reported: Progress, is_at_rest: bool) -> Progress {
+fn with_counters(pid: Option<i32>, reported: Progress, is_routine: bool) -> Progress {
     let Some(pid) = pid else { return reported };
     let jvm = hsperf::read(Path::new("/tmp"), pid);
-    let read = if is_at_rest { process_counters::read_without_threads } else { process_counters::read };
+    let read = if is_routine { process_counters::read_without_threads } else { process_counters::read };
     match read(Path::new("/proc"), pid) {
         Ok(counters) => counters.added_to(Progress { jvm, ..reported }),
         Err(_) => Progress { state: ProcessState::Unknown, jvm, ..reported },

@@ -2,7 +2,8 @@
 
 use kafka_node_core::model::{
     BrokerOutcome, ChallengeOutcome, EnsembleView, InSyncOutcome, MachineAnswer, NodeName, Partitions, PeerView,
-    PreflightOutcome, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId, SharedOutcome, WaitReason,
+    PreflightOutcome, ProcessState, QuorumAnswer, QuorumRole, RegistrationOutcome, Role, RunId, SessionId,
+    SharedOutcome, WaitReason,
 };
 use kafka_node_core::supervisor::{Event, Probe};
 
@@ -23,6 +24,8 @@ impl World {
     /// Executes a probe and sends the reply.
     pub fn probe(&mut self, node: usize, probe: Probe) {
         let now = self.now;
+        let alive = self.nodes[node].alive.as_ref();
+        let is_routine = alive.is_some_and(|alive| alive.supervisor.real.is_routine(self.local(node), &probe));
         let event = match probe {
             Probe::Fence { ask, session, .. } => return self.ask_fence(node, ask, session.0),
             Probe::Token { ask, .. } => return self.ask_token(node, ask),
@@ -95,7 +98,11 @@ impl World {
             | Probe::Successor { .. } => return self.send_request(node, probe),
             Probe::Progress { role, run } => {
                 let jvm = self.nodes[node].jvms[slot(role)].as_mut().filter(|jvm| jvm.run == run);
-                Event::Progress { role, run, progress: jvm.map(|jvm| jvm.progress(now)).unwrap_or_default() }
+                let mut progress = jvm.map(|jvm| jvm.progress(now)).unwrap_or_default();
+                if is_routine && progress.state == ProcessState::Uninterruptible {
+                    (progress.state, progress.disk_waits) = (ProcessState::Normal, 0); // only its threads show that
+                }
+                Event::Progress { role, run, progress }
             }
         };
         let delay = match &event {

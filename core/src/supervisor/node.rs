@@ -254,10 +254,17 @@ impl Supervisor {
         self.out.actions.pop_front()
     }
 
-    /// Whether the JVM with `role` responds and is not about to stop. No decision then needs the states of its threads,
-    /// or the exact number of its partitions.
-    pub fn is_at_rest(&self, now: Moment, role: Role) -> bool {
-        !self.is_stopping() && self.jvms[role].live().is_some_and(|live| live.responds(now, self.out.late))
+    /// Whether `probe` may be answered cheaply: the progress of a JVM without the states of its threads, and the
+    /// partitions by a sample. No decision needs more while the JVM serves well and is not about to stop.
+    pub fn is_routine(&self, now: Moment, probe: &Probe) -> bool {
+        let serving = |role| {
+            let live = self.jvms[role].live().filter(|_| !self.is_stopping() && !self.disks.any_stalled());
+            live.filter(|live| live.level == Level::Ready && live.responds(now, self.out.late))
+        };
+        if let Probe::Progress { role, .. } = *probe {
+            return serving(role).is_some_and(|live| role != Role::Kafka || live.is_in_sync());
+        }
+        matches!(probe, Probe::InSync { .. }) && serving(Role::Kafka).is_some()
     }
 
     /// When to call [`Supervisor::handle_timeout`]; `None` when only an event can change anything.

@@ -26,10 +26,10 @@ pub async fn in_sync(
     prober: &mut BrokerProber,
     session: Option<&ZooKeeperSession>,
     broker: BrokerId,
-    is_at_rest: bool,
+    is_routine: bool,
     limit: Duration,
 ) -> InSyncOutcome {
-    let mut outcome = if is_at_rest { prober.in_sync_by_sample(limit).await } else { prober.in_sync(limit).await };
+    let mut outcome = if is_routine { prober.in_sync_by_sample(limit).await } else { prober.in_sync(limit).await };
     if let (InSyncOutcome::Seen(partitions), Some(session)) = (&mut outcome, session)
         && partitions.behind > 0
         && session.is_behind(broker, &prober.behind, limit / 4).await == Ok(false)

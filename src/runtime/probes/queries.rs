@@ -66,14 +66,14 @@ impl Probes {
     }
 
     /// Asks whether this node's broker is in sync. Then its directories and certificates are examined.
-    pub(super) fn query_in_sync(&mut self, run: RunId, is_at_rest: bool) -> impl Future<Output = Event> + use<> {
+    pub(super) fn query_in_sync(&mut self, run: RunId, is_routine: bool) -> impl Future<Output = Event> + use<> {
         let (connection, directories) = (self.connections(run).in_sync, self.directories.clone());
         let (controllers, certificates) = (self.controllers.clone(), self.certificates.clone());
         let session = controllers.is_none().then(|| Arc::clone(&self.session));
         let broker = self.plan.config.this_node().broker;
         async move {
             let mut outcome =
-                in_sync(&mut *connection.lock().await, session.as_deref(), broker, is_at_rest, PROBE_LIMIT).await;
+                in_sync(&mut *connection.lock().await, session.as_deref(), broker, is_routine, PROBE_LIMIT).await;
             if let Some(controllers) = controllers {
                 outcome = controllers.confirm(outcome).await;
             }
