@@ -2,7 +2,7 @@
 //!
 //! A read of all topics costs the broker time for each partition of the cluster. So between two such reads a [`Census`]
 //! asks only for a few of the broker's own topics, each time for others. Its counts stand while those are unchanged and
-//! the same brokers are up. A look then costs about the same, however large the cluster is.
+//! the same brokers are up. A look then costs about the same up to 30,000 partitions.
 
 use std::ops::Range;
 
@@ -10,7 +10,9 @@ use crate::model::{Fields, Partitions};
 
 /// All topics are read at every look up to this many partitions, at every second look up to twice as many, and so on.
 const PARTITIONS_A_LOOK: u32 = 1000;
-/// The most partitions in a sample.
+/// But at least at every so many looks: a change outside the samples is to show in the metrics within five minutes.
+const MOST_LOOKS: u32 = 30;
+/// The most partitions in a sample of several topics.
 const SAMPLE: u32 = 500;
 
 /// What a Metadata reply says about one broker.
@@ -32,7 +34,7 @@ pub(super) struct Metadata {
 pub(super) struct Census {
     pub partitions: Partitions,
     brokers: Vec<i32>,
-    /// The broker's topics that fit into a sample; first those in which it is behind.
+    /// The broker's topics; first those in which it is behind.
     topics: Vec<(String, Partitions)>,
     /// The indexes in `topics` of the last sample.
     sample: Range<usize>,
@@ -41,8 +43,7 @@ pub(super) struct Census {
 
 impl Census {
     pub(super) fn of(Metadata { partitions, brokers, mut topics, .. }: Metadata) -> Census {
-        let samples_left = partitions.all.saturating_sub(1) / PARTITIONS_A_LOOK;
-        topics.retain(|(_, counts)| samples_left > 0 && counts.all <= SAMPLE);
+        let samples_left = (partitions.all.saturating_sub(1) / PARTITIONS_A_LOOK).min(MOST_LOOKS - 1);
         topics.sort_by_key(|(_, counts)| counts.behind == 0);
         topics.shrink_to_fit();
         Census { partitions, brokers, topics, sample: 0..0, samples_left }
@@ -53,15 +54,12 @@ impl Census {
     pub(super) fn next_sample(&mut self) -> Option<Vec<&[u8]>> {
         self.samples_left = self.samples_left.checked_sub(1)?;
         let is_behind = self.partitions.behind > 0;
-        // A broker whose topics are all too large for a sample would go unwatched.
-        if self.partitions.replicas > 0 && self.topics.first().is_none_or(|(_, first)| is_behind && first.behind == 0) {
-            return None;
-        }
         let start = if is_behind || self.sample.end == self.topics.len() { 0 } else { self.sample.end };
         let mut sum = 0;
         let fitting = self.topics[start..].iter().take_while(|(_, counts)| {
+            let is_first = sum == 0;
             sum += counts.all;
-            sum <= SAMPLE
+            is_first || sum <= SAMPLE
         });
         let names = Vec::from_iter(fitting.map(|(name, _)| name.as_bytes()));
         self.sample = start..start + names.len();
@@ -167,23 +165,22 @@ mod tests {
     }
 
     #[test]
-    fn a_look_costs_the_same_in_a_cluster_of_any_size() {
+    fn a_look_costs_the_same_in_a_large_cluster_and_none_is_skipped_for_long() {
         assert!(samples(cluster(10, 100, 0)).is_empty(), "a small cluster is always read whole");
-        for topics in [11, 60, 200, 8000] {
+        for topics in [11, 60, 200, 300] {
             let samples = samples(cluster(topics, 100, 0));
             let asked: Vec<&String> = samples.iter().flatten().collect();
             assert!((topics as usize + asked.len()) * 100 <= (samples.len() + 1) * 1500, "{topics} topics");
             assert_eq!(BTreeSet::from_iter(&asked).len(), samples.len() * 5, "each sample has other topics");
         }
+        assert_eq!(samples(cluster(8000, 100, 0)).len(), 29);
+        assert_eq!(samples(cluster(2, 2000, 0)), [["t0"], ["t1"], ["t0"]], "a large topic is a sample");
     }
 
     #[test]
     fn a_broker_that_is_behind_is_asked_for_those_topics() {
         let asked = samples(cluster(200, 100, 1));
         assert!(asked.len() == 19 && asked.iter().all(|sample| sample[0] == "t199"), "{asked:?}");
-        let mut huge = cluster(200, 100, 1);
-        huge.topics[199].1.all = SAMPLE + 1;
-        assert!(samples(huge).is_empty() && samples(cluster(2, 5000, 0)).is_empty());
     }
 
     #[test]

@@ -157,18 +157,20 @@ async fn count_by_samples(address: &str) {
     let mut create = async |name, partitions| {
         broker.create_topic(&NewTopic { name, partitions, replicas: 1, configs: &[] }, START).await.expect("a topic");
     };
-    create("large", 1000).await;
-    create("small", 1).await;
-    until_it_leads(1001).await;
-    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001);
+    create("a", 501).await;
+    create("b", 502).await;
+    until_it_leads(1003).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1003);
     create("new", 1).await;
-    until_it_leads(1002).await;
-    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001, "the sample has only the small topic");
-    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1002, "every second look reads all topics");
-    broker.delete_topic("small", START).await.expect("deleted");
-    until_it_leads(1001).await;
-    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1001, "a change in the sample counts at once");
-    assert!(!broker.metadata(None, LIMIT).await.expect("metadata").topics.contains_key("small"), "it was created");
+    until_it_leads(1004).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1003, "the sample has only an old topic");
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 1004, "every second look reads all topics");
+    for topic in ["a", "b", "new"] {
+        broker.delete_topic(topic, START).await.expect("deleted");
+    }
+    until_it_leads(0).await;
+    assert_eq!(counted(prober.in_sync_by_sample(LIMIT).await).all, 0, "a change in the sample counts at once");
+    assert!(broker.metadata(None, LIMIT).await.expect("metadata").topics.is_empty(), "a topic was created again");
 }
 
 #[test]
