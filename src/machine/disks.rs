@@ -54,6 +54,10 @@ const LONGEST_REST: Duration = Duration::from_secs(60);
 /// log of collections, usually to another disk.
 const LONG_QUIET: Duration = Duration::from_secs(5);
 
+/// Fields of a block device's file `stat`.
+const COMPLETED_WRITES: usize = 4;
+const IN_FLIGHT: usize = 8;
+
 /// The hidden command of the child.
 const COMMAND: &str = "probe-disks";
 
@@ -218,24 +222,30 @@ impl Disks {
 
 /// Watches the block devices of some directories, and writes nothing: a probe file of root would block the supervisor's.
 pub struct Devices {
-    devices: Vec<u64>,
-    completed_writes: fn(u64) -> Option<u64>,
-    last: Option<u64>,
+    /// Each device, and how many writes it had completed at the last look. Empty if a directory does not respond.
+    devices: Vec<(u64, Option<u64>)>,
+    counter: fn(u64, usize) -> Option<u64>,
 }
 
 impl Devices {
-    /// A directory that does not respond within `limit` is left out. Blocks.
+    /// Blocks for up to `limit`.
     pub fn of(directories: Vec<PathBuf>, limit: Duration) -> Devices {
         let deadline = Deadline::after(limit);
         let looks = Vec::from_iter(directories.into_iter().map(|path| spawn(move || fs::metadata(path).ok())));
-        let devices = looks.iter().filter_map(|look| Some(look.wait(deadline)??.dev())).collect();
-        Devices { devices, completed_writes, last: None }
+        let found: Option<Vec<_>> = looks.iter().map(|look| look.wait(deadline)).collect();
+        Devices { devices: found.into_iter().flatten().flatten().map(|it| (it.dev(), None)).collect(), counter }
     }
 
-    /// Whether one of them has completed a write since the last call.
+    /// Whether one of them has completed a write since the last call, and none has requests that it does not complete.
     pub fn are_busy(&mut self) -> bool {
-        let completed = self.devices.iter().copied().filter_map(self.completed_writes).sum();
-        self.last.replace(completed).is_some_and(|before| before != completed)
+        let (mut works, mut hangs) = (false, false);
+        for (device, last) in &mut self.devices {
+            let completed = (self.counter)(*device, COMPLETED_WRITES);
+            let has_written = std::mem::replace(last, completed).is_some_and(|before| Some(before) != completed);
+            works |= has_written;
+            hangs |= !has_written && (self.counter)(*device, IN_FLIGHT).is_some_and(|requests| requests > 0);
+        }
+        works && !hangs
     }
 }
 
@@ -303,8 +313,12 @@ fn write(directory: &Path) -> io::Result<()> {
 
 /// How many writes a block device has completed; `None` for NFS, ZFS and others that have no single device.
 fn completed_writes(device: u64) -> Option<u64> {
+    counter(device, COMPLETED_WRITES)
+}
+
+fn counter(device: u64, field: usize) -> Option<u64> {
     let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
-    stat.split_whitespace().nth(4)?.parse().ok()
+    stat.split_whitespace().nth(field)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -373,12 +387,19 @@ mod tests {
     #[test]
     fn devices_are_busy_only_while_they_complete_writes() {
         let dir = tempfile::tempdir().unwrap();
-        let busy = |name: &str, completed_writes: fn(u64) -> Option<u64>| {
-            let mut devices = Devices { completed_writes, ..Devices::of(vec![dir.path().join(name)], AMPLE) };
-            [devices.are_busy(), devices.are_busy()]
+        assert_eq!(Devices::of(vec![dir.path().to_owned(), dir.path().join("missing")], AMPLE).devices.len(), 1);
+        // Device 1 works, 2 is idle, 3 hangs, and 4 has no counters.
+        let counter = |device, field| match (device, field) {
+            (1, _) => Some(growing()),
+            (2, IN_FLIGHT) => Some(0),
+            (2 | 3, _) => Some(5),
+            _ => None,
         };
-        assert_eq!(busy("", |_| Some(growing())), [false, true]);
-        assert_eq!([busy("", Some), busy("", |_| None), busy("missing", |_| Some(growing()))], [[false; 2]; 3]);
+        let busy = |devices: &[u64]| {
+            let mut devices = Devices { devices: devices.iter().map(|it| (*it, None)).collect(), counter };
+            !devices.are_busy() && devices.are_busy()
+        };
+        assert_eq!([&[1][..], &[1, 2, 4], &[1, 3], &[2], &[4]].map(busy), [true, true, false, false, false]);
         assert!(!dir.path().join(PROBE_FILE).exists());
     }
 
