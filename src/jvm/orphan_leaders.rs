@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::watch::controllers::Controllers;
+use crate::cluster::watch::controllers::{Controllers, returns_to_zookeeper};
 use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -24,6 +24,10 @@ pub async fn move_leaders(config: &Config) -> Result<(), String> {
         return Ok(());
     };
     let Some(controllers) = Controllers::of(&config) else { return Ok(()) };
+    // There the leaders must not move before SIGTERM; see `Controllers::stop_broker`.
+    if returns_to_zookeeper(&config).await {
+        return Ok(());
+    }
     let state_dir = config.paths.state_dir.clone();
     let record = move || record_shutdown(&state_dir, run).is_ok();
     let recorded = async { spawn(record).wait(Deadline::after(FILES_LIMIT)) == Some(true) };

@@ -196,7 +196,7 @@ impl Controllers {
         journal: Journal,
         stop: impl FnOnce(),
     ) {
-        if returns_to_zookeeper(&plan).await {
+        if returns_to_zookeeper(&plan.config).await {
             stop();
             let _ = timeout(ELECTION, stops_reading_metadata(&plan)).await;
             let _ = self.announce(epoch).await; // otherwise the leaders move when the broker has exited
@@ -258,12 +258,12 @@ async fn moves_its_own_leaders(config: &Config) -> bool {
 }
 
 /// Whether this node's broker uses the controllers now, and ZooKeeper after its next start.
-async fn returns_to_zookeeper(plan: &Arc<Plan>) -> bool {
-    if plan.config.phase() != Some(MigrationPhase::Brokers) {
+pub(crate) async fn returns_to_zookeeper(config: &Config) -> bool {
+    if config.phase() != Some(MigrationPhase::Brokers) {
         return false;
     }
-    let plan = Arc::clone(plan);
-    let next = timeout(PROBE_LIMIT, spawn_blocking(move || chosen_release(&plan.config)?.phase())).await;
+    let config = config.clone();
+    let next = timeout(PROBE_LIMIT, spawn_blocking(move || chosen_release(&config)?.phase())).await;
     matches!(next, Ok(Ok(Some(phase))) if phase < MigrationPhase::Brokers)
 }
 
