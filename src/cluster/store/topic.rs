@@ -128,21 +128,21 @@ impl Topic {
     ) -> Result<T, StoreError> {
         let leaders = self.find(deadline).await?;
         // A former leader would return an old document, but it cannot confirm this write.
-        let (claims, now) = self.documents.append(&leaders, NOW, "").await?;
+        let (claims, now) = self.documents.append(&leaders, deadline, NOW, "").await?;
         let current = claims.current(path);
         // Kafka has no sessions with which the restart token could expire, so it expires by its age.
         let expired = path == TOKEN && age(now, current.at) >= TOKEN_LASTS;
         let (text, answer) = edit(&if expired { Document::default() } else { current.into() })?;
         let Some(text) = text else { return Ok(answer) };
         let (key, value) = claims.next(path, &identity::nonce().map_err(StoreError::Failed)?, &text);
-        let (claims, _) = self.documents.append(&leaders, &key, &value).await?;
+        let (claims, _) = self.documents.append(&leaders, deadline, &key, &value).await?;
         if !claims.is_current(&key) {
             return Err(StoreError::Conflict);
         }
         let superseded: Vec<_> = claims.superseded().take(MOST_TOMBSTONES).map(|key| (key, "")).collect();
         if !superseded.is_empty() {
             // If this fails, the next node that changes a document removes these records.
-            let _ = self.documents.write(&leaders, &superseded).await;
+            let _ = self.documents.write(&leaders, deadline, &superseded).await;
         }
         Ok(answer)
     }

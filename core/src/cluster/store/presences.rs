@@ -51,7 +51,12 @@ impl Presences {
         self.latest.get(node.as_str()).filter(|entry| age(self.now, entry.at) <= LASTS)
     }
 
-    /// The same, if this log may have been idle until the last record of `other`.
+    /// Whether none of `nodes` is missing.
+    pub fn has_all<'a>(&self, mut nodes: impl Iterator<Item = &'a NodeName>) -> bool {
+        nodes.all(|node| self.of(node).is_some())
+    }
+
+    /// The same presences, if this log may have been idle until the last record of `other`.
     pub fn as_late_as(mut self, other: &Presences) -> Presences {
         self.now = self.now.max(other.now);
         self

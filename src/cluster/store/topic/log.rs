@@ -56,20 +56,31 @@ impl<F: Fold + Clone> Log<F> {
     }
 
     /// Appends records, and returns the offset of the first. An empty value deletes its key.
-    pub(super) async fn write(&self, leaders: &Leaders<'_>, records: &[(&str, &str)]) -> Result<i64, LogError> {
+    pub(super) async fn write(
+        &self,
+        leaders: &Leaders<'_>,
+        by: Deadline,
+        records: &[(&str, &str)],
+    ) -> Result<i64, LogError> {
         let bytes = |(key, value): &(&str, &str)| (key.as_bytes().to_vec(), value.as_bytes().to_vec());
         let records: Vec<KeyValue> = records.iter().map(bytes).collect();
         let mut client = leaders.of(self.topic, self.partition)?;
-        let offset = client.produce(self.topic, self.partition, &records, leaders.deadline.left()).await?;
+        let offset = client.produce(self.topic, self.partition, &records, by.left()).await?;
         leaders.route.prove(&client);
         leaders.route.keep(client);
         Ok(offset)
     }
 
     /// Appends a record, and reads the log at least up to it. Also returns the time of the last record.
-    pub(super) async fn append(&self, leaders: &Leaders<'_>, key: &str, value: &str) -> Result<(F, i64), LogError> {
-        let offset = self.write(leaders, &[(key, value)]).await?;
-        self.read_beyond(leaders, leaders.deadline, Some(offset)).await
+    pub(super) async fn append(
+        &self,
+        leaders: &Leaders<'_>,
+        by: Deadline,
+        key: &str,
+        value: &str,
+    ) -> Result<(F, i64), LogError> {
+        let offset = self.write(leaders, by, &[(key, value)]).await?;
+        self.read_beyond(leaders, by, Some(offset)).await
     }
 
     /// Reads the log up to its end. A former leader would return an old one.

@@ -11,7 +11,7 @@ use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::cluster::store::StoreError;
 use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, copy, latest};
-use crate::config::Config;
+use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{Moment, NodeName, Presence};
 
@@ -59,23 +59,22 @@ impl Online {
         me: &NodeIdentity,
         presence: &Presence,
     ) -> Result<Vec<(NodeName, Vec<u8>)>, StoreError> {
-        // One log is enough, so a leader that hangs must leave time for the other one.
-        let patience = || Deadline::after(leaders.deadline.left() / 2);
         let own = match self.has_own(leaders) {
-            true => self.own.read(leaders, patience()).await.map_err(|failed| self.note(failed)).ok(),
+            true => self.own.read(leaders, patience(leaders)).await.map_err(|failed| self.note(failed)).ok(),
             false => None,
         };
         let fallback =
-            match self.fallback.read(leaders, if own.is_some() { patience() } else { leaders.deadline }).await {
+            match self.fallback.read(leaders, if own.is_some() { patience(leaders) } else { leaders.deadline }).await {
                 Err(failed) if own.is_none() => return Err(failed.into()),
                 read => read.ok(),
             };
         let (has_own, has_fallback) = (own.is_some(), fallback.is_some());
         let (own, fallback) = (own.unwrap_or_default(), fallback.unwrap_or_default());
+        let is_unusable = !self.has_own(leaders);
         let record = {
             let state = lock(&self.state);
             // A process that has not written yet continues what an earlier one wrote.
-            let last = if state.fell_back || !leaders.has_presence_topic() { &fallback } else { &own };
+            let last = if state.fell_back || is_unusable { &fallback } else { &own };
             let previous = last.of(&me.node).map(|entry| (entry.value.as_str(), entry.at));
             let remembered = state.written.as_ref().filter(|(_, expires)| !has_own && !expires.is_over());
             let remembered = remembered.and_then(|(record, _)| Some((record.as_str(), since(record)?)));
@@ -83,11 +82,13 @@ impl Online {
         };
         let (key, nodes) = (me.node.as_str(), &leaders.route.config.nodes);
         let written = match has_own {
-            true => Some(self.own.write(leaders, &[(key, &record)]).await.map_err(|failed| self.note(failed))),
+            true => Some(
+                self.own.write(leaders, patience(leaders), &[(key, &record)]).await.map_err(|failed| self.note(failed)),
+            ),
             false => None,
         };
         let is_written = matches!(written, Some(Ok(_)));
-        if !is_written && let Err(failed) = self.fallback.write(leaders, &[(key, &record)]).await {
+        if !is_written && let Err(failed) = self.fallback.write(leaders, leaders.deadline, &[(key, &record)]).await {
             return Err(written.and_then(Result::err).unwrap_or(failed).into());
         }
         let is_copied = {
@@ -97,11 +98,14 @@ impl Online {
             is_written && has_fallback && state.copies.are_needed(now, readers, &own, &fallback)
         };
         // If the partition takes no write, the nodes that need the copy cannot decide anything either.
-        let lacks_copy = is_copied && self.fallback.write(leaders, &[(key, &copy(&record))]).await.is_err();
+        let lacks_copy =
+            is_copied && self.fallback.write(leaders, leaders.deadline, &[(key, &copy(&record))]).await.is_err();
         if lacks_copy || !has_fallback || (!is_written && self.has_own(leaders)) {
             // The leader may only be missing on the listener of the kept connections.
             leaders.route.forget();
         }
+        // A log that takes no writes has no time of its own.
+        let own = if is_written { own } else { own.as_late_as(&fallback) };
         let fallback = fallback.as_late_as(&own);
         let others = nodes.iter().filter(|node| node.name != me.node).filter_map(|node| {
             Some((node.name.clone(), latest(&own, &fallback, &node.name)?.0.value.clone().into_bytes()))
@@ -115,7 +119,9 @@ impl Online {
         leaders: &Leaders<'_>,
     ) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
         let own = match self.has_own(leaders) {
-            true => Some(self.own.append(leaders, TIME, "").await.map_err(|failed| self.note(failed))),
+            true => {
+                Some(self.own.append(leaders, patience(leaders), TIME, "").await.map_err(|failed| self.note(failed)))
+            }
             false => None,
         };
         let (marker, own, failed) = match own {
@@ -123,10 +129,12 @@ impl Online {
             Some(Err(failed)) if !failed.is_denied => (NOW, Presences::default(), Some(failed)),
             Some(Err(_)) | None => (NOW, Presences::default(), None),
         };
-        let fallback = self.fallback.append(leaders, marker, "").await;
+        let fallback = self.fallback.append(leaders, leaders.deadline, marker, "").await;
         let (nodes, mut online) = (&leaders.route.config.nodes, Vec::new());
-        // Without the first log it is unknown whether a missing node is offline.
-        let is_complete = fallback.as_ref().is_ok_and(|(log, _)| nodes.iter().all(|node| log.of(&node.name).is_some()));
+        let is_down = |node: &&Node| node.roles.kafka && !leaders.metadata.brokers.contains_key(&node.broker);
+        let expected = nodes.iter().filter(|node| !is_down(node) && (node.roles.kafka || !node.leaves));
+        // Without the first log it is unknown whether a missing node is offline, unless its broker is down too.
+        let is_complete = fallback.as_ref().is_ok_and(|(log, _)| log.has_all(expected.map(|node| &node.name)));
         if let Some(failed) = failed.filter(|_| !is_complete) {
             return Err(failed.into());
         }
@@ -152,6 +160,11 @@ impl Online {
         }
         failed
     }
+}
+
+/// One log is enough, so a broker that hangs must leave time for the other one.
+fn patience(leaders: &Leaders<'_>) -> Deadline {
+    Deadline::after(leaders.deadline.left() / 2)
 }
 
 /// When the state in `record` began, if that was before it was written.
