@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_node::cluster::store::Procedure;
 use kafka_node::cluster::store::claims::Claims;
 use kafka_node::cluster::store::tail::{Entry, Tail};
-use kafka_node::cluster::store::topic_settings::{SMALL, missing};
+use kafka_node::cluster::store::topic_settings::{SMALL, may_create_presence_topic, missing, trusts_presence_topic};
 use kafka_node::config::{self, Config};
 use kafka_node::membership::apply::document::{ApplyDoc, Survey};
 use kafka_node::membership::report::NodeReport;
@@ -220,4 +220,14 @@ fn an_answer_is_stored_without_its_empty_fields() {
     assert!(!text.contains("problems") && text.contains(r#""had_replicas":false"#), "{text}");
     let survey = ApplyDoc::parse(text.as_bytes()).expect("a document").survey;
     assert_eq!(survey.map(|survey| survey.reports), Some(vec![report(1)]));
+}
+
+#[test]
+fn presences_stay_where_they_are_if_a_new_topic_would_be_open_or_on_a_broker_that_leaves() {
+    let judge = |config: Config| (trusts_presence_topic(&config), may_create_presence_topic(&config));
+    assert_eq!(judge(cluster("'allow.everyone.if.no.acl.found' = false")), (true, true));
+    assert_eq!(judge(cluster("'allow.everyone.if.no.acl.found' = 'True'")), (false, false));
+    let mut leaving = cluster("");
+    leaving.nodes[0].leaves = true;
+    assert_eq!(judge(leaving), (true, false));
 }

@@ -23,6 +23,18 @@ pub fn missing(config: &Config, stored: &BTreeMap<String, String>) -> BTreeMap<&
     SMALL.into_iter().filter(|(key, _)| !stored.contains_key(*key)).map(|(key, it)| (key, value(key, it))).collect()
 }
 
+/// Whether the topic of the presences may be used. If a topic without ACLs is open to everyone, a client could forge
+/// presences there, although the operator has protected the topic of the documents.
+pub fn trusts_presence_topic(config: &Config) -> bool {
+    let mut properties = config.nodes_with(Role::Kafka).flat_map(|node| &node.properties);
+    !properties.any(|it| it.key == "allow.everyone.if.no.acl.found" && it.value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Kafka could put a replica of a new topic on a broker that leaves, even on a dead one.
+pub fn may_create_presence_topic(config: &Config) -> bool {
+    trusts_presence_topic(config) && !config.nodes_with(Role::Kafka).any(|node| node.leaves)
+}
+
 /// How many bytes of one partition the broker of `node` fetches at once.
 fn largest_fetch(node: &Node) -> u64 {
     let bytes = |key: &str, default: u64| {

@@ -15,6 +15,7 @@ use crate::client::kafka::bootstrap::{FIRST_REPLY_DIVISOR, connect_to_freshest};
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::requests::ClusterMetadata;
 use crate::cluster::store::StoreError;
+use crate::cluster::store::topic_settings::trusts_presence_topic;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Role};
@@ -159,7 +160,7 @@ fn pause(brokers: usize, earlier: u32) -> Duration {
 
 impl Leaders<'_> {
     pub(super) fn has_presence_topic(&self) -> bool {
-        self.metadata.topics.contains_key(PRESENCE_TOPIC)
+        self.metadata.topics.contains_key(PRESENCE_TOPIC) && trusts_presence_topic(&self.route.config)
     }
 
     /// A client for the broker that has named the leaders.

@@ -9,7 +9,7 @@ use crate::client::kafka::quorum;
 use crate::client::kafka::requests::{NewTopic, Reason, UNCOMPRESSED};
 use crate::client::kafka::settings::{Alteration, Resource};
 use crate::cluster::store::StoreError;
-use crate::cluster::store::topic_settings::{SMALL, missing};
+use crate::cluster::store::topic_settings::{SMALL, may_create_presence_topic, missing};
 use crate::machine::deadline::Deadline;
 use crate::model::Role;
 
@@ -90,15 +90,7 @@ pub(super) async fn maintain(leaders: &Leaders<'_>) -> Result<Duration, KafkaErr
     let documents = leaders.metadata.topics.get(TOPIC).and_then(|topic| topic.partitions.first());
     let replicas = documents.map_or(0, |partition| partition.replicas.len()).min(MAX_REPLICAS);
     // Without followers, a sync delays no other partition.
-    let next = if leaders.has_presence_topic() || replicas < 2 {
-        RARELY
-    } else if config
-        .nodes_with(Role::Kafka)
-        .any(|node| node.leaves && leaders.metadata.brokers.contains_key(&node.broker))
-    {
-        // Kafka could put a replica on the broker that leaves.
-        SOON
-    } else {
+    if !leaders.has_presence_topic() && replicas > 1 && may_create_presence_topic(config) {
         let configs = [(MIN_IN_SYNC, stored.get(MIN_IN_SYNC).map_or("2", String::as_str))];
         let topic = NewTopic { name: PRESENCE_TOPIC, partitions: 1, replicas: replicas as i16, configs: &configs };
         match create(&mut client, topic, deadline).await {
@@ -111,8 +103,7 @@ pub(super) async fn maintain(leaders: &Leaders<'_>) -> Result<Duration, KafkaErr
             }
             Err(error) => return Err(error),
         }
-        RARELY
-    };
+    }
     leaders.route.keep(client);
-    Ok(next)
+    Ok(RARELY)
 }
