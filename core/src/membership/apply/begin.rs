@@ -16,6 +16,7 @@ use crate::workflow::{CommandError, Documents, exclusion, orders, question};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
 use super::planning::{Planned, Request};
+use super::stage::Stage;
 use super::succession::{Succession, succession};
 
 /// How long the nodes may take to answer. Each reads the question within 10 s, and then lets Kafka judge its settings.
@@ -125,6 +126,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
         let start = |stored: &ApplyDoc| {
             let mut doc = ApplyDoc { left_empty: planned.left_empty.clone(), ..stored.clone() };
             doc.left.retain(|name| nodes.iter().any(|node| node.leaves && node.name.as_str() == name));
+            // A node that has returned has left only once this removal is complete too.
+            doc.left
+                .retain(|name| !flow.stages.iter().any(|it| matches!(it, Stage::Remove { node, .. } if node == name)));
             if !flow.stages.is_empty() {
                 let (beat, moving) = doc.change.map(|last| (last.beat + 1, last.moving)).unwrap_or_default();
                 let (flow, workers, fingerprint) = (flow.clone(), workers.clone(), self.config.fingerprint.clone());
