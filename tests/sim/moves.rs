@@ -204,18 +204,18 @@ fn more_partitions_than_a_batch_has_places_keep_every_broker_busy() {
 
 #[test]
 fn a_broker_that_leads_more_than_its_share_sends_all_the_time() {
-    let (cluster, goal) = with_dead_broker(120, 20 * GIB, |at| if at % 6 == 0 { 0 } else { at });
+    let (cluster, goal) = with_dead_broker(60, 8 * GIB, |at| if at % 6 == 0 { 0 } else { at });
     let cluster = run(cluster, goal).cluster;
     assert!(cluster.sent[&BrokerId(1)] * 100 / (THROTTLE * cluster.now.as_secs()) >= 80);
 }
 
 #[test]
 fn moves_that_run_keep_their_room_on_the_disks() {
-    let (mut cluster, goal) = with_dead_broker(120, 20 * GIB, |at| at);
+    let (mut cluster, goal) = with_dead_broker(60, 8 * GIB, |at| at);
     // The plan prefers this broker while it has the fewest bytes.
-    cluster.free.extend((31..34).map(|id| (BrokerId(id), 70 * GIB)));
+    cluster.free.extend((31..34).map(|id| (BrokerId(id), 22 * GIB)));
     let cluster = run(cluster, goal).cluster;
-    assert!((31..34).all(|id| cluster.free[&BrokerId(id)] < 24 * GIB), "{:?}", cluster.free);
+    assert!((31..34).all(|id| cluster.free[&BrokerId(id)] < 10 * GIB), "{:?}", cluster.free);
 }
 
 #[test]

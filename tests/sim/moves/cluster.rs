@@ -16,6 +16,8 @@ const FIRST_FETCH: Duration = Duration::from_millis(500);
 const ELECTION: Duration = Duration::from_millis(15);
 pub const REQUEST: Duration = Duration::from_millis(20);
 
+type Rates = Vec<(usize, u64)>;
+
 struct Copying {
     to: Vec<BrokerId>,
     receiver: BrokerId,
@@ -31,6 +33,8 @@ pub struct Cluster {
     pub free: BTreeMap<BrokerId, u64>,
     pub settings: Values,
     copies: BTreeMap<usize, Copying>,
+    /// The copies that have begun, and their rates. They change only with that list, or with a request.
+    shares: Option<(Vec<usize>, Rates)>,
     /// When each broker has created its last log.
     busy: BTreeMap<BrokerId, Duration>,
     /// The longest time for which a broker has had logs to create.
@@ -67,6 +71,7 @@ impl Cluster {
 
     pub fn perform(&mut self, effect: Effect) {
         self.pass(REQUEST);
+        self.shares = None;
         match effect {
             Effect::Alter(all) | Effect::Restore(all) => {
                 for alteration in all {
@@ -105,7 +110,7 @@ impl Cluster {
 
     /// The bytes a second of these copies. The broker with the smallest share limits its copies, and what they leave
     /// of the other throttles goes to the rest.
-    fn rates(&self, mut open: Vec<usize>) -> Vec<(usize, u64)> {
+    fn rates(&self, mut open: Vec<usize>) -> Rates {
         let ends = |at: &usize| {
             let leader = self.partitions[*at].leader.expect("a leader");
             [(leader, Key::LeaderRate), (self.copies[at].receiver, Key::FollowerRate)]
@@ -130,7 +135,10 @@ impl Cluster {
     pub fn pass(&mut self, span: Duration) {
         self.now += span;
         let begun = Vec::from_iter(self.copies.iter().filter(|(_, it)| it.begins <= self.now).map(|(at, _)| *at));
-        for (at, rate) in self.rates(begun) {
+        let known = self.shares.take().filter(|(before, _)| *before == begun);
+        let rates = known.map_or_else(|| self.rates(begun.clone()), |(_, rates)| rates);
+        self.shares = Some((begun, rates.clone()));
+        for (at, rate) in rates {
             let (copy, it) = (self.copies.get_mut(&at).expect("a copy"), &mut self.partitions[at]);
             let bytes = (rate * span.as_millis() as u64 / 1000).min(it.bytes - copy.bytes);
             copy.bytes += bytes;
