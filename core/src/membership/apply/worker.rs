@@ -89,7 +89,8 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             self.moving = change.moving.clone();
         }
         let mut waits = None;
-        for task in (self.tasks)(change, &duty, roll, &self.leaving) {
+        let mut tasks = (self.tasks)(change, &duty, roll, &self.leaving).into_iter();
+        for task in tasks.by_ref() {
             waits = Some(match self.execute(&task, change, roll, outcome).await? {
                 Some(Round::Done) => continue,
                 Some(Round::Continues) => None,
@@ -99,6 +100,9 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             break;
         }
         let Some(waits) = waits else { return Ok(Turn::Done) };
+        if let (Some(_), Some(Task::IfWaiting(action))) = (&waits, tasks.next()) {
+            let _ = self.site.act(&action, change, &mut self.moving, outcome).await;
+        }
         if is_own {
             return Ok(Turn::HandsOver(waits));
         }
@@ -136,11 +140,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                     return Ok(None);
                 }
             }
-            Task::Try(action) => {
-                if self.site.act(action, change, &mut self.moving, outcome).await == Ok(Round::Continues) {
-                    return Ok(Some(Round::Continues));
-                }
-            }
+            Task::IfWaiting(_) => {}
             Task::Moves(goal, mode) => return self.moves(change, goal, *mode).await.map(Some),
             Task::Renew => self.renew(change).await?,
             Task::Save => self.save(change, |_| {}).await?,
