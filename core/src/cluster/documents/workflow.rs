@@ -168,7 +168,7 @@ impl<S: Display> Workflow<S> {
                 _ if number < self.done => "done".to_owned(),
                 _ if number > self.done => "not started".to_owned(),
                 (Some(roll), _) => format!("{} of {} done", roll.done(), roll.steps.len()),
-                (None, _) if self.is_over(roll) => "not started".to_owned(),
+                (None, _) if self.is_over(roll) => "not completed".to_owned(),
                 (None, Some(detail)) => detail.clone(),
                 (None, None) => if self.obstacle.is_some() { "waiting" } else { "begins now" }.to_owned(),
             };
