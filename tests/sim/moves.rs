@@ -18,7 +18,7 @@ use kafka_node_core::membership::apply::document::{ApplyDoc, BEAT, Change};
 use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::apply::tasks::{Action, of_duty};
 use kafka_node_core::membership::apply::worker::{ApplyWorker, Site};
-use kafka_node_core::membership::moves::{Decision, Effect, Mode, Moving, Observed, Scope, decide};
+use kafka_node_core::membership::moves::{Decision, Effect, Mode, Moving, Observed, Scope, Stalls, decide};
 use kafka_node_core::membership::placement::{Goal, Partition};
 use kafka_node_core::membership::report::NodeReport;
 use kafka_node_core::model::{BrokerId, Moment, NodeName, Rng};
@@ -41,6 +41,7 @@ struct World {
     /// The size of each write.
     writes: RefCell<Vec<usize>>,
     plans: RefCell<u64>,
+    stalls: RefCell<Stalls>,
 }
 
 impl Documents for World {
@@ -103,8 +104,9 @@ impl Site for &World {
         let (observed, values) = cluster.observe(&moving.topics(), scope == Scope::Whole);
         cluster.pass(5 * REQUEST + READING * observed.layout.partitions.len() as u32);
         *self.plans.borrow_mut() += u64::from(scope == Scope::Whole);
-        let decision = decide(&Observed { scope, ..observed }, &values, goal, throttle, mode, moving);
-        assert!(!matches!(decision.round, Round::Waits(_)), "{:?}", decision.round);
+        let behind = self.stalls.borrow_mut().behind(Moment::from_origin(cluster.now), &observed);
+        let decision = decide(&Observed { scope, behind, ..observed }, &values, goal, throttle, mode, moving);
+        assert!(cluster.written > 0 || !matches!(decision.round, Round::Waits(_)), "{:?}", decision.round);
         Ok(decision)
     }
 
@@ -140,6 +142,7 @@ fn run(cluster: Cluster, goal: Goal) -> Run {
     let is_active = || ApplyDoc::parse(world.doc.borrow().as_bytes()).unwrap().change.unwrap().is_active(None);
     while is_active() {
         assert!(world.cluster.borrow().now < Duration::from_secs(6 * 3600), "{}", world.doc.borrow());
+        world.stalls.take();
         let mut worker = ApplyWorker::new(&world, &world, of_duty, node.clone(), Vec::new());
         let shift = pin!(work::<_, UpgradeDoc>(&world, &node, None, &mut worker));
         assert!(matches!(shift.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(_))));
@@ -227,5 +230,16 @@ fn empty_partitions_take_at_most_twice_the_time_of_one_request() {
         let moved = cluster.partitions.iter().filter(|it| it.replicas.contains(&BrokerId(4))).count() as u32;
         assert!(moved > 4250 && cluster.now <= 2 * CREATION * moved, "{moved} in {:?}", cluster.now);
         assert!(cluster.longest_backlog < Duration::from_secs(2), "{:?}", cluster.longest_backlog);
+    }
+}
+
+#[test]
+fn moves_that_starve_each_other_end_one_after_the_other() {
+    for (count, bytes, written) in [(2, 16 * GIB, 10 << 20), (300, 30 << 20, 150 << 10)] {
+        let mut cluster = cluster(5, 100, (0..count).map(|_| ([1, 2, 3].map(BrokerId).to_vec(), bytes)));
+        cluster.written = written;
+        let cluster = run(cluster, Goal { drain: vec![BrokerId(3)], ..Goal::default() }).cluster;
+        assert!(cluster.partitions.iter().all(|it| !it.replicas.contains(&BrokerId(3))));
+        assert!(cluster.now.as_secs() < 2400 && (1..=count).contains(&cluster.cancelled), "{}", cluster.cancelled);
     }
 }

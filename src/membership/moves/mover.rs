@@ -25,6 +25,8 @@ use super::{Decision, Effect, Key, Meter, Mode, Moving, Observed, Scope, Stalls,
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
 const WHOLE_CLUSTER: Duration = Duration::from_secs(40);
+/// The same while moves run: one that ends meanwhile keeps its throttle, which can delay writes.
+const BESIDE_MOVES: Duration = Duration::from_secs(5);
 
 /// What one process remembers between rounds.
 #[derive(Default)]
@@ -49,8 +51,9 @@ impl Mover {
     ) -> Result<Decision, String> {
         let (mut deadline, topics) = (Deadline::after(WHOLE_CLUSTER), moving.topics());
         let only = Vec::from_iter(topics.iter().copied());
+        let limit = if scope == Scope::Whole && moving.has_batch() { Deadline::after(BESIDE_MOVES) } else { deadline };
         let (cluster, mut observed) =
-            match read(config, store, (scope != Scope::Whole).then_some(&only[..]), deadline).await {
+            match read(config, store, (scope != Scope::Whole).then_some(&only[..]), limit).await {
                 Ok((cluster, observed)) => (cluster, Observed { scope, ..observed }),
                 // The moves that run need no plan. If the cause lasts, it is reported once they have ended.
                 Err(error) if scope == Scope::Whole && moving.has_batch() => {

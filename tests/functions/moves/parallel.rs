@@ -9,6 +9,10 @@ fn at(second: u64) -> Moment {
 }
 
 impl World {
+    fn hurries(&self) -> bool {
+        decide(&self.cluster, &self.values, &self.goal, self.throttle, Mode::Run, &self.moving).hurries
+    }
+
     /// Completes the first reassignment, and returns its position.
     fn copy_one(&mut self) -> usize {
         let (id, to) = self.cluster.reassignments.pop_first().expect("a reassignment");
@@ -20,18 +24,89 @@ impl World {
 }
 
 #[test]
-fn a_move_that_ends_is_replaced_while_another_one_runs_or_is_stuck() {
-    for behind in [vec![], ids(&[1, 2, 3])] {
+fn a_move_that_ends_is_replaced_while_another_one_runs_unless_that_is_behind() {
+    for (behind, moves) in [(vec![], 2), (ids(&[1, 2, 3]), 1)] {
         let mut world = World::new(6, 1000 * MIB);
         world.start();
         world.copy_one();
         let other = world.cluster.reassignments.keys().next().cloned().expect("a second move");
         world.cluster.behind = behind.into_iter().collect();
         (0..3).for_each(|_| drop(world.round(Mode::Run)));
-        assert!(world.cluster.reassignments.len() == 2 && world.cluster.reassignments.contains_key(&other));
+        assert!(world.cluster.reassignments.len() == moves && world.cluster.reassignments.contains_key(&other));
         let progress = world.moving.progress.map(|it| (it.partitions_left, it.bytes_left));
-        assert_eq!((world.moving.batch.len(), progress), (2, Some((5, 5000 * MIB))));
+        assert_eq!((world.moving.batch.len(), progress), (moves, Some((5, 5000 * MIB))));
     }
+}
+
+#[test]
+fn of_two_moves_that_are_behind_the_one_that_has_copied_less_is_cancelled() {
+    let before = World::new(2, 1000 * MIB).with_zookeeper();
+    for (kept, cancelled) in [(0, 1), (1, 0)] {
+        let mut world = before.clone();
+        world.start();
+        let id = ("t".to_owned(), kept);
+        world.cluster.sizes = (1..=3).map(|it| ((id.clone(), BrokerId(it)), MIB)).collect();
+        world.cluster.behind = ids(&[1, 2, 3]).into_iter().collect();
+        (0..40).for_each(|_| drop(world.round(Mode::Run)));
+        world.cluster.behind.clear();
+        world.stuck(Mode::Run);
+        assert_eq!(Vec::from_iter(world.cluster.reassignments.keys()), [&id]);
+        assert_eq!(world.replicas()[cancelled], before.replicas()[cancelled]);
+        assert_eq!(world.moving.progress.as_ref().map(|it| it.partitions_left), Some(2));
+        assert_eq!(world.settle(Mode::Run), Round::Done);
+    }
+}
+
+#[test]
+fn only_the_next_portion_is_throttled_in_advance_and_no_round_hurries_while_it_cannot_start() {
+    let mut world = World::new(600, MIB / 2);
+    world.stuck(Mode::Run);
+    let listed = world.get(&topic(), Key::Followers).expect("a list").split(',').count();
+    assert_eq!((world.cluster.reassignments.len(), listed, world.hurries()), (100, 200, false));
+}
+
+#[test]
+fn a_few_rounds_hurry_for_the_last_small_moves() {
+    let mut world = World::new(2, 0);
+    world.start();
+    assert!(world.hurries());
+    (0..20).for_each(|_| drop(world.round(Mode::Run)));
+    assert!(!world.hurries());
+}
+
+#[test]
+fn a_move_that_ends_loses_its_throttle_before_an_election_and_before_the_next_plan() {
+    for is_displaced in [false, true] {
+        let mut world = World::new(1, 1000 * MIB);
+        world.start();
+        if is_displaced {
+            world.copy()
+        } else {
+            _ = world.copy_one()
+        }
+        let leader = world.cluster.layout.partitions[0].leader;
+        world.cluster.scope = Scope::Glance;
+        world.stuck(Mode::Run);
+        assert!(world.hurries() && world.cluster.layout.partitions[0].leader == leader);
+        world.cluster.scope = Scope::Batch;
+        world.round(Mode::Run);
+        assert_eq!(world.get(&topic(), Key::Followers), None);
+    }
+}
+
+#[test]
+fn a_full_directory_that_is_cordoned_holds_up_no_move() {
+    let mut world = World::new(1, 100 * MIB);
+    world.cluster.layout.brokers.remove(&BrokerId(3));
+    world.values.remove(&broker(3));
+    let directory = |path: &str, free| Directory {
+        path: path.to_owned(),
+        space: Some(Space { total: 0, free }),
+        ..Directory::default()
+    };
+    world.broker(2).directories = vec![directory("/a", MIB), directory("/b", 500 * MIB)];
+    world.broker(2).cordoned = vec!["/a".to_owned()];
+    assert_eq!(world.settle(Mode::Run), Round::Done);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! A model of how long Kafka takes to move replicas. Copies share the throttles of their leader and their receiver
-//! evenly, and a broker creates one log after the other.
+//! evenly, and a broker creates one log after the other. The followers of a listed partition use its leader's throttle
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,6 +33,9 @@ pub struct Cluster {
     /// The free bytes of each broker that is up.
     pub free: BTreeMap<BrokerId, u64>,
     pub settings: Values,
+    /// The bytes a second that producers write to each partition. It grows only while it is copied.
+    pub written: u64,
+    pub cancelled: usize,
     copies: BTreeMap<usize, Copying>,
     /// The copies that have begun, and their rates. They change only with that list, or with a request.
     shares: Option<(Vec<usize>, Rates)>,
@@ -84,7 +88,12 @@ impl Cluster {
                 self.settings.retain(|_, settings| !settings.is_empty());
             }
             Effect::Reassign(targets) => {
-                targets.into_iter().for_each(|(of, to)| self.reassign(&of, to.expect("nothing is cancelled")));
+                for (of, to) in targets {
+                    match to {
+                        Some(to) => self.reassign(&of, to),
+                        None => self.cancel(&of),
+                    }
+                }
             }
             Effect::Elect(partitions) => {
                 self.pass(ELECTION * partitions.len() as u32);
@@ -95,6 +104,15 @@ impl Cluster {
             }
             Effect::Save(_) | Effect::Cordon(_) | Effect::MoveLog { .. } => panic!("not in this model: {effect:?}"),
         }
+    }
+
+    fn cancel(&mut self, of: &PartitionId) {
+        assert!(self.written > 0, "only producers can starve a move");
+        let at = self.position(of);
+        let copy = self.copies.remove(&at).expect("a copy");
+        self.partitions[at].replicas.retain(|it| *it != copy.receiver);
+        *self.free.get_mut(&copy.receiver).expect("the receiver is up") += copy.bytes;
+        self.cancelled += 1;
     }
 
     fn reassign(&mut self, of: &PartitionId, to: Vec<BrokerId>) {
@@ -118,6 +136,16 @@ impl Cluster {
         let rate =
             |(id, key): (BrokerId, Key)| self.settings[&Resource::Broker(id)][key.name()].parse().expect("a rate");
         let mut left: BTreeMap<_, u64> = open.iter().flat_map(ends).map(|end| (end, rate(end))).collect();
+        for it in self.partitions.iter().filter(|_| self.written > 0) {
+            let leader = it.leader.expect("a leader");
+            let list = self.settings.get(&Resource::Topic(it.topic.clone())).and_then(|it| it.get(Key::Leaders.name()));
+            let item = format!("{}:{}", it.index, leader.0);
+            if let Some(left) = left.get_mut(&(leader, Key::LeaderRate))
+                && list.is_some_and(|list| list.split(',').any(|it| it == item))
+            {
+                *left = left.saturating_sub(self.written * (it.in_sync.len() as u64 - 1));
+            }
+        }
         let mut rates = Vec::new();
         loop {
             let mut counts = BTreeMap::<_, u64>::new();
@@ -140,6 +168,7 @@ impl Cluster {
         self.shares = Some((begun, rates.clone()));
         for (at, rate) in rates {
             let (copy, it) = (self.copies.get_mut(&at).expect("a copy"), &mut self.partitions[at]);
+            it.bytes += self.written * span.as_millis() as u64 / 1000;
             let bytes = (rate * span.as_millis() as u64 / 1000).min(it.bytes - copy.bytes);
             copy.bytes += bytes;
             let free = self.free.get_mut(&copy.receiver).expect("the receiver is up");

@@ -14,10 +14,12 @@ use crate::workflow::Round;
 
 use super::batch::{MOST_MOVES, Phase, keep_room, set, strays};
 use super::hindrance::Cause;
-use super::pace::BETWEEN_PLANS;
-use super::portion::portion;
+use super::pace::{BETWEEN_PLANS, BETWEEN_WRITES};
+use super::portion::{next_portion, portion};
 use super::selection::{Load, choose, layout_after};
-use super::settings::{Wanted, alterations, are_set, claim, cordons, is_cordoned, record_size, requests, throttles};
+use super::settings::{
+    Wanted, alterations, are_set, claim, cordons, is_cordoned, is_held_back, record_size, requests, throttles,
+};
 use super::state::Freed;
 use super::{Key, Moving, Observed, PartitionId, Scope, Transfer, Values};
 
@@ -25,6 +27,8 @@ use super::{Key, Moving, Observed, PartitionId, Scope, Transfer, Values};
 const MOST_ELECTIONS: usize = 52;
 /// Until a copy ends. Each change of a leader can stall a copy.
 const MOST_RESTARTS: u8 = 5;
+/// How many rounds after a start may be quick because moves are about to end.
+const QUICK_ROUNDS: u8 = 20;
 /// How many of the moves that have ended are looked for in old metadata.
 const MOST_ENDED: usize = 5 * MOST_MOVES;
 /// The bytes of the shared document for the records of topics. The rest is for the plan and the answers of the nodes.
@@ -66,7 +70,7 @@ pub struct Decision {
     /// Done means that the throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only
     /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains.
     pub round: Round,
-    /// Moves or elections are ready to follow, so the next round should not wait long.
+    /// Moves are about to start or end, or elections are ready, so the next round should not wait long.
     pub hurries: bool,
 }
 
@@ -78,7 +82,7 @@ pub fn decide(
     mode: Mode,
     moving: &Moving,
 ) -> Decision {
-    let (next, (actions, reopened, copying)) = (moving.clone(), Default::default());
+    let (next, (actions, reopened, copying, unlisted)) = (moving.clone(), Default::default());
     let mut it = Decider {
         observed,
         values,
@@ -89,6 +93,7 @@ pub fn decide(
         actions,
         reopened,
         copying,
+        unlisted,
         waits: None,
         hurries: false,
     };
@@ -108,15 +113,15 @@ pub fn decide(
     }
     // Copies that were taken up run already, and an abort cancels only those that are stored.
     let is_taken_up = !had_batch && it.next.has_batch();
-    // The next round reads what the new state needs. Most throttles stay from one batch to the next.
-    if is_glance || is_taken_up || it.next.has_chosen() || (has_ended && it.waits.is_none()) {
+    // The next round reads what the new state needs. After a choice it follows without a pause.
+    if is_glance || is_taken_up || it.next.has_chosen() {
         let effects = is_taken_up.then(|| Effect::Save(it.next.clone())).into_iter().chain(it.actions).collect();
         // What a glance waits for is mostly a broker that has not seen the last write, and a reason is a write too.
         let round = it.waits.filter(|_| !is_glance).map_or(Round::Continues, Round::Waits);
         return Decision { effects, moving: it.next, round, hurries: it.hurries };
     }
     let is_throttled = |transfer: &&Transfer| match mode {
-        Mode::Run => true,
+        Mode::Run => !it.unlisted.contains(transfer.id()),
         Mode::Pause => matches!(transfer.phase(observed), Phase::Running | Phase::Unknown),
         Mode::Abort => false,
     };
@@ -145,6 +150,8 @@ struct Decider<'a> {
     reopened: BTreeSet<BrokerId>,
     /// The moves of the batch that run or can start.
     copying: Vec<Transfer>,
+    /// The moves after the next portion. A listed partition uses up the throttle of its leader even before it moves.
+    unlisted: BTreeSet<PartitionId>,
     waits: Option<String>,
     hurries: bool,
 }
@@ -209,7 +216,8 @@ impl Decider<'_> {
     fn choose(&mut self, planned: &[Transfer]) -> bool {
         let possible = Vec::from_iter(planned.iter().filter(|it| self.is_possible(it)).cloned());
         let load = Load::of(&self.copying, self.observed);
-        self.next.memory.chosen = choose(&possible, &self.next.batch, load, self.throttle);
+        self.next.memory.chosen =
+            choose(&possible, &self.next.batch, load, &self.next.memory.congestion, self.throttle);
         self.next.has_chosen()
     }
 
@@ -233,7 +241,7 @@ impl Decider<'_> {
             topics.insert(topic.clone());
         }
         let first = chosen.first().map(|it| it.id().0.clone());
-        chosen.retain(|transfer| {
+        let mut fits = |transfer: &Transfer| {
             let topic = &transfer.id().0;
             let settings = self.values.get(&Resource::Topic(topic.clone()));
             let lists =
@@ -245,7 +253,10 @@ impl Decider<'_> {
             }
             used += lists[0] + lists[1];
             topics.insert(topic.clone())
-        });
+        };
+        // A move of the batch gets its records only with its throttles.
+        batch.iter().for_each(|it| _ = fits(it));
+        chosen.retain(fits);
         let (count, bytes) = (chosen.len(), chosen.iter().map(|it| it.bytes_left(observed)).sum());
         *later = (later.0.saturating_sub(count), later.1.saturating_sub(bytes));
         batch.append(&mut chosen);
@@ -284,11 +295,16 @@ impl Decider<'_> {
         let may_start = self.mode == Mode::Run && self.obstacle(&running).is_none();
         let mut pending = in_phase(Phase::Pending);
         pending.retain(|transfer| may_start && self.is_possible(transfer));
+        if self.mode == Mode::Run && !is_glance {
+            self.relieve(&running, &in_phase(Phase::Obsolete));
+        }
+        self.next.memory.congestion.keep_limits(&mut pending, &running, observed);
         keep_room(&mut pending, &running, observed);
 
         self.copying = running.iter().chain(&pending).map(|it| (*it).clone()).collect();
         let mut is_open = !(running.is_empty() && unknown.is_empty() && pending.is_empty());
-        let (cancelled, awaited): (Vec<_>, Vec<_>) = running.iter().copied().partition(|it| self.gives_up(it));
+        let (cancelled, awaited): (Vec<_>, Vec<_>) =
+            running.iter().copied().partition(|it| self.gives_up(it, self.mode));
         let awaited = [awaited, unknown].concat();
         let hindrance = awaited.iter().find_map(|transfer| transfer.cannot_end(observed));
         self.waits = self.waits.take().or(hindrance.map(|it| it.to_string()));
@@ -306,14 +322,18 @@ impl Decider<'_> {
         let is_displaced = |it: &&Transfer| {
             matches!(it, Transfer::Replicas { .. }) && it.partition(observed).is_some_and(|it| self.is_displaced(it))
         };
-        let displaced = Vec::from_iter(in_phase(Phase::Complete).into_iter().filter(is_displaced));
+        // A glance cannot remove a throttle, so it leaves such a move to the first round that can.
+        let (held, complete): (Vec<_>, Vec<_>) =
+            in_phase(Phase::Complete).into_iter().partition(|it| is_glance && is_held_back(it, self.values));
+        let displaced = Vec::from_iter(complete.into_iter().filter(is_displaced));
+        is_open |= !held.is_empty();
         if self.mode == Mode::Abort {
             let ended = [in_phase(Phase::Complete), in_phase(Phase::Obsolete)].concat();
             is_open |= self.cancel(&cancelled, &ended);
         } else {
             self.elect(displaced.iter().filter_map(|transfer| transfer.partition(observed)).collect());
             let unelected = displaced.get(MOST_ELECTIONS..).unwrap_or_default();
-            self.hurries = self.mode == Mode::Run && !unelected.is_empty();
+            self.hurries = self.mode == Mode::Run && !(unelected.is_empty() && held.is_empty());
             self.start(&pending, &[&running[..], unelected].concat());
         }
         // A pause and an abort need the moves that they have cancelled, to restore the order of the replicas.
@@ -322,7 +342,7 @@ impl Decider<'_> {
             let stays = match phase {
                 Phase::Running | Phase::Unknown => true,
                 Phase::Pending => pending.contains(&transfer) || self.mode == Mode::Abort,
-                Phase::Complete => displaced.contains(&transfer) || self.mode != Mode::Run,
+                Phase::Complete => displaced.contains(&transfer) || held.contains(&transfer) || self.mode != Mode::Run,
                 Phase::Obsolete => self.mode != Mode::Run,
             };
             match stays && (is_open || !self.actions.is_empty()) {
@@ -336,6 +356,15 @@ impl Decider<'_> {
         self.report();
     }
 
+    /// Cancels moves that starve each other, as a pause would. A later plan has them again.
+    fn relieve(&mut self, running: &[&Transfer], obsolete: &[&Transfer]) {
+        let mut congestion = std::mem::take(&mut self.next.memory.congestion);
+        let cancelled = congestion.relieve(running, self.observed, |it| self.gives_up(it, Mode::Pause));
+        let ended = Vec::from_iter(obsolete.iter().copied().filter(|it| congestion.cancelled.contains(it.id())));
+        self.next.memory.congestion = congestion;
+        self.cancel(&cancelled, &ended);
+    }
+
     /// Accounts for the moves that have left the batch.
     fn release(&mut self, gone: &[(&Transfer, Phase)]) {
         let (observed, Moving { later, restarts, memory, .. }) = (self.observed, &mut self.next);
@@ -344,7 +373,12 @@ impl Decider<'_> {
         for (transfer, phase) in gone {
             let have_work = transfer.receivers().iter().map(|it| load.bytes_to(*it)).min() > Some(reserve);
             memory.freed = memory.freed.max(if have_work { Freed::Place } else { Freed::Broker });
+            let was_cancelled = memory.congestion.cancelled.remove(transfer.id());
             match (transfer, phase) {
+                (_, Phase::Pending | Phase::Obsolete) if was_cancelled => {
+                    *later = (later.0 + 1, later.1 + transfer.bytes_left(observed));
+                    memory.ended.push((*transfer).clone());
+                }
                 (_, Phase::Pending) => *later = (later.0 + 1, later.1 + transfer.bytes_left(observed)),
                 (Transfer::Replicas { .. }, _) => memory.ended.push((*transfer).clone()),
                 // Not in a round that starts a copy again, which has to count.
@@ -364,9 +398,9 @@ impl Decider<'_> {
     }
 
     /// Whether to cancel a move that runs. A pause cancels a stuck one, unless the partition needs its new replica.
-    fn gives_up(&self, transfer: &Transfer) -> bool {
+    fn gives_up(&self, transfer: &Transfer, mode: Mode) -> bool {
         let observed = self.observed;
-        match (self.mode, transfer, transfer.partition(observed)) {
+        match (mode, transfer, transfer.partition(observed)) {
             (Mode::Pause, Transfer::Directory { broker, .. }, _) => observed.stalled.contains(broker),
             (Mode::Pause, Transfer::Replicas { from, to, .. }, Some(it)) => {
                 let in_sync = |brokers: &[BrokerId]| brokers.iter().filter(|id| it.in_sync.contains(id)).count();
@@ -414,8 +448,21 @@ impl Decider<'_> {
                 "the brokers report different throttles for {on}; if that lasts, restart the newest broker"
             ));
         }
-        let starting = portion(pending, running, observed, |it| are_set(&wanted(it), values));
-        self.hurries |= starting.len() < pending.len();
+        let is_ready = |it: &Transfer| are_set(&wanted(it), values);
+        let starting = portion(pending, running, observed, is_ready);
+        let waiting = Vec::from_iter(pending.iter().copied().filter(|it| !starting.contains(it)));
+        let busy = [running, &starting[..]].concat();
+        let due = portion(&waiting, &busy, observed, |_| true);
+        let listed = next_portion(&waiting, &due, observed, is_ready);
+        let unlisted = waiting.iter().filter(|it| matches!(it, Transfer::Replicas { .. }) && !listed.contains(it));
+        self.unlisted = unlisted.map(|it| it.id().clone()).collect();
+
+        let since_start = &mut self.next.memory.since_start;
+        *since_start = if starting.is_empty() { since_start.saturating_add(1) } else { 0 };
+        let copying = Vec::from_iter(self.copying.iter().filter(|it| !waiting.contains(it)).cloned());
+        let (load, little) = (Load::of(&copying, observed), throttle.saturating_mul(BETWEEN_WRITES.as_secs()));
+        let ends_soon = copying.iter().flat_map(Transfer::receivers).all(|it| load.bytes_to(it) <= little);
+        self.hurries |= !due.is_empty() || (self.mode == Mode::Run && ends_soon && *since_start < QUICK_ROUNDS);
         let mut targets = Vec::new();
         for transfer in starting {
             match transfer.clone() {

@@ -4,6 +4,7 @@
 //! the effects. A round may be interrupted after any effect, and another node may do the next one.
 
 mod batch;
+mod congestion;
 mod decision;
 mod feasibility;
 mod hindrance;

@@ -9,7 +9,7 @@ use super::state::Freed;
 use super::{Mode, Moving};
 
 /// The shortest time between two writes of the moves.
-const BETWEEN_WRITES: Duration = Duration::from_secs(2);
+pub(super) const BETWEEN_WRITES: Duration = Duration::from_secs(2);
 /// The shortest time between two plans while all receivers have work.
 pub(super) const BETWEEN_PLANS: Duration = Duration::from_secs(20);
 /// A plan is due although no move has ended: what has hindered another one may be over.

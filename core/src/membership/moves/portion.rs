@@ -48,6 +48,18 @@ pub(super) fn portion<'a>(
     starts
 }
 
+/// The `waiting` moves that are throttled in advance: one portion, first those that lack nothing else.
+pub(super) fn next_portion<'a>(
+    waiting: &[&'a Transfer],
+    due: &[&Transfer],
+    observed: &Observed,
+    is_ready: impl Fn(&Transfer) -> bool,
+) -> Vec<&'a Transfer> {
+    let mut waiting = waiting.to_vec();
+    waiting.sort_by_cached_key(|it| (!due.contains(it), !is_ready(it)));
+    portion(&waiting, &[], observed, |_| true)
+}
+
 fn parts(transfer: &Transfer, observed: &Observed) -> Vec<(BrokerId, Part)> {
     match transfer {
         Transfer::Directory { broker, .. } => vec![(*broker, Part::Replica)],

@@ -7,6 +7,7 @@ use crate::membership::placement::Layout;
 use crate::model::BrokerId;
 
 use super::batch::MOST_MOVES;
+use super::congestion::Congestion;
 use super::settings::record_size;
 use super::{Observed, Transfer};
 
@@ -18,8 +19,8 @@ const BATCH_SECONDS: u64 = 300;
 const FEWEST: usize = 2;
 
 /// What has a throttle of its own.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
     Sends(BrokerId),
     Receives(BrokerId),
 }
@@ -56,13 +57,16 @@ impl<'a> Load<'a> {
     /// its own order of the moves.
     fn has_room(&self, lane: Lane, bytes: u64) -> bool {
         let Lane::Receives(broker) = lane else { return true };
-        let all = self.observed.layout.brokers.get(&broker).map_or(&[][..], |it| &it.directories);
+        let Some(broker) = self.observed.layout.brokers.get(&broker) else { return true };
+        let all = Vec::from_iter(
+            broker.directories.iter().filter(|it| broker.is_cordoned() || !broker.cordoned.contains(&it.path)),
+        );
         let ((moves, arriving), fewest) = (self.get(lane), all.iter().map(|it| it.partitions.len()).min().unwrap_or(0));
         all.iter().filter(|it| it.partitions.len() <= fewest + moves).all(|it| it.room() >= arriving + bytes)
     }
 }
 
-fn lanes(transfer: &Transfer, observed: &Observed) -> Vec<(Lane, u64)> {
+pub(super) fn lanes(transfer: &Transfer, observed: &Observed) -> Vec<(Lane, u64)> {
     let is_sent = matches!(transfer, Transfer::Replicas { .. });
     let sender = transfer.partition(observed).and_then(|it| it.leader).filter(|_| is_sent);
     let each = transfer.receivers().into_iter().map(|it| (Lane::Receives(it), transfer.bytes_left_on(it, observed)));
@@ -90,7 +94,13 @@ pub(super) fn layout_after(copying: &[Transfer], observed: &Observed) -> Layout 
 
 /// Those of the `planned` moves that join the `batch`. Each broker gets what it can send and receive in
 /// [`BATCH_SECONDS`]. The brokers take turns, because the batch may be full before.
-pub(super) fn choose(planned: &[Transfer], batch: &[Transfer], mut load: Load<'_>, throttle: u64) -> Vec<Transfer> {
+pub(super) fn choose(
+    planned: &[Transfer],
+    batch: &[Transfer],
+    mut load: Load<'_>,
+    congestion: &Congestion,
+    throttle: u64,
+) -> Vec<Transfer> {
     let (observed, budget) = (load.observed, throttle.saturating_mul(BATCH_SECONDS));
     let place = |it: &Transfer| if let Transfer::Directory { broker, .. } = it { Some(*broker) } else { None };
     let taken: BTreeSet<_> = batch.iter().map(|it| (it.id(), place(it))).collect();
@@ -112,7 +122,7 @@ pub(super) fn choose(planned: &[Transfer], batch: &[Transfer], mut load: Load<'_
         open.retain(|(transfer, lanes)| {
             let accepts = |&(lane, bytes): &(Lane, u64)| {
                 let (moves, left) = load.get(lane);
-                let has_time = moves < FEWEST || left + bytes <= budget;
+                let has_time = (moves < FEWEST || left + bytes <= budget) && congestion.allows(lane, moves + 1);
                 moves < most && has_time && (place(transfer).is_some() || load.has_room(lane, bytes))
             };
             // A move that copies nothing comes last, as in the plan.

@@ -157,6 +157,14 @@ pub(super) fn are_set(wanted: &Wanted, values: &Values) -> bool {
     })
 }
 
+/// Whether a new replica of this move is listed as a throttled follower.
+pub(super) fn is_held_back(transfer: &Transfer, values: &Values) -> bool {
+    let Transfer::Replicas { of: (topic, index), .. } = transfer else { return false };
+    let list = values.get(&Resource::Topic(topic.clone())).and_then(|it| it.get(Key::Followers.name()));
+    let items = Vec::from_iter(transfer.receivers().iter().map(|broker| format!("{index}:{}", broker.0)));
+    list.is_some_and(|list| list.split(',').any(|listed| items.iter().any(|item| item == listed)))
+}
+
 /// The cordons of the brokers that leave, and `with_directories` of the directories that are removed.
 pub(super) fn cordons(goal: &Goal, observed: &Observed, with_directories: bool) -> Wanted {
     let mut wanted = Wanted::new();

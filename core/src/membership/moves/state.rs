@@ -8,6 +8,7 @@ use crate::membership::placement::Layout;
 use crate::model::settings::Resource;
 use crate::model::{BrokerId, MoveProgress};
 
+use super::congestion::Congestion;
 use super::{PartitionId, Saved, Scope, Transfer};
 
 /// The part of the shared document that belongs to the moves.
@@ -39,6 +40,9 @@ pub struct Memory {
     /// Moves are left for later, and nothing keeps them from starting.
     pub(super) may_grow: bool,
     pub(super) freed: Freed,
+    pub(super) congestion: Congestion,
+    /// The rounds since a move has started.
+    pub(super) since_start: u8,
     /// The partitions and bytes by which new plans have changed `later`. That is no progress.
     pub(super) revised: (i128, i128),
 }

@@ -98,9 +98,9 @@ impl<'a> Room<'a> {
     }
 
     /// Kafka creates a replica in the directory with the fewest partitions, however full it is, and even if it is being
-    /// removed. Of several such directories, assume the fullest.
+    /// removed, but in a cordoned one only if all are. Of several such directories, assume the fullest.
     fn next(&self, with_removed: bool) -> Option<usize> {
         let places = self.places.iter().enumerate().filter(|(_, place)| with_removed || !place.is_removed);
-        places.min_by_key(|(_, place)| (place.partitions, self.left[place.disk])).map(|(at, _)| at)
+        places.min_by_key(|(_, place)| (place.is_cordoned, place.partitions, self.left[place.disk])).map(|(at, _)| at)
     }
 }

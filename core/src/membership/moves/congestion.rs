@@ -1,0 +1,72 @@
+//! Runs fewer moves on the brokers whose throttle does not suffice for all of them.
+//!
+//! A leader counts what it sends to the followers in sync of every listed partition against its throttle, and holds
+//! back only the new replicas (`KafkaApis.sizeOfThrottledPartitions`). So moves that would end one after the other can
+//! starve each other.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::hindrance::Cause;
+use super::selection::{Lane, lanes};
+use super::{Observed, PartitionId, Transfer};
+
+/// After a cancellation, the remaining moves get this many rounds, about a minute, to come closer.
+const TRIAL_ROUNDS: u8 = 30;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Congestion {
+    /// The most moves of each lane that has had a replica which did not catch up. At least one.
+    limits: BTreeMap<Lane, usize>,
+    trial: u8,
+    /// The moves that were cancelled, until they leave the batch.
+    pub cancelled: BTreeSet<PartitionId>,
+}
+
+impl Congestion {
+    pub fn allows(&self, lane: Lane, moves: usize) -> bool {
+        self.limits.get(&lane).is_none_or(|most| moves <= *most)
+    }
+
+    /// Halves the limits of the lanes that are behind. Returns the moves to cancel: those that have copied least.
+    pub fn relieve<'a>(
+        &mut self,
+        running: &[&'a Transfer],
+        observed: &Observed,
+        may_cancel: impl Fn(&Transfer) -> bool,
+    ) -> Vec<&'a Transfer> {
+        self.trial = self.trial.saturating_sub(1);
+        let is_behind = |it: &Transfer| it.cannot_end(observed).is_some_and(|it| it.cause == Cause::Behind);
+        let mut all = BTreeMap::<Lane, Vec<&'a Transfer>>::new();
+        for &transfer in running.iter().filter(|it| matches!(it, Transfer::Replicas { .. })) {
+            lanes(transfer, observed).into_iter().for_each(|(lane, _)| all.entry(lane).or_default().push(transfer));
+        }
+        let mut cancelled = Vec::new();
+        for (lane, mut moves) in all.into_iter().filter(|(_, moves)| moves.iter().any(|it| is_behind(it))) {
+            let most = if self.trial == 0 { moves.len().div_ceil(2) } else { moves.len() };
+            self.limits.entry(lane).and_modify(|it| *it = most.min(*it)).or_insert(most);
+            moves.retain(|it| !cancelled.contains(it));
+            moves.sort_by_cached_key(|it| {
+                Reverse(it.receivers().iter().filter_map(|id| observed.sizes.get(&(it.id().clone(), *id))).sum::<u64>())
+            });
+            cancelled.extend(moves.into_iter().skip(most).filter(|it| is_behind(it) && may_cancel(it)));
+        }
+        if !cancelled.is_empty() {
+            self.trial = TRIAL_ROUNDS;
+        }
+        self.cancelled.extend(cancelled.iter().map(|it| it.id().clone()));
+        cancelled
+    }
+
+    /// Removes the moves from `pending` that exceed a limit, after the `running` ones and those before them.
+    pub fn keep_limits(&self, pending: &mut Vec<&Transfer>, running: &[&Transfer], observed: &Observed) {
+        let mut counts = BTreeMap::<Lane, usize>::new();
+        running.iter().flat_map(|it| lanes(it, observed)).for_each(|(lane, _)| *counts.entry(lane).or_default() += 1);
+        pending.retain(|transfer| {
+            let own = lanes(transfer, observed);
+            let fits = own.iter().all(|(lane, _)| self.allows(*lane, counts.get(lane).unwrap_or(&0) + 1));
+            own.into_iter().filter(|_| fits).for_each(|(lane, _)| *counts.entry(lane).or_default() += 1);
+            fits
+        });
+    }
+}
