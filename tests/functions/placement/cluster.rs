@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use kafka_node::membership::placement::{Broker, Directory, Goal, Layout, Move, Partition, Placement, Space, plan};
+use kafka_node::membership::placement::{
+    Broker, Directory, Goal, Job, Layout, Move, Partition, Placement, Space, plan,
+};
 use kafka_node::model::BrokerId;
 
 pub const GB: u64 = 1_000_000_000;
@@ -17,7 +19,7 @@ pub fn drain(ids: &[i32]) -> Goal {
 
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
-    /// Without the free space, which [`Cluster::plan`] works out.
+    /// Without the free space, which [`Cluster::measured`] works out.
     pub layout: Layout,
     /// The brokers whose directories are all on one file system.
     pub shared: BTreeSet<BrokerId>,
@@ -94,13 +96,19 @@ impl Cluster {
         self.layout.partitions.iter().filter(|it| it.replicas.contains(&BrokerId(id))).map(|it| it.bytes).sum()
     }
 
-    pub fn plan(&self, goal: &Goal) -> Placement {
+    /// The layout with its free space.
+    pub fn measured(&self) -> Layout {
         let mut layout = self.layout.clone();
         for (id, broker) in &mut layout.brokers {
             for (at, directory) in broker.directories.iter_mut().enumerate() {
                 directory.space = self.space(*id, at);
             }
         }
+        layout
+    }
+
+    pub fn plan(&self, goal: &Goal) -> Placement {
+        let layout = self.measured();
         let placement = plan(&layout, goal);
         assert_eq!(placement, plan(&layout, goal), "two plans differ");
         placement
@@ -165,17 +173,25 @@ impl Cluster {
         let check = |holds: bool, what: &str| assert!(holds, "{what}: {before:?} to {to:?}");
         check(to != before.replicas, "no change");
         check(before.leader.is_some(), "offline");
-        check(to.len() == before.replicas.len(), "another replication factor");
+        let factor = if let Some(Job::Raise { factor, .. }) = goal.job { factor } else { 0 };
+        check(to.len() == before.replicas.len().max(factor), "another replication factor");
         check(to.iter().collect::<BTreeSet<_>>().len() == to.len(), "a broker twice");
         check(racks(to).len() >= racks(&before.replicas).len(), "fewer racks");
         check(to.iter().all(|id| !goal.drain.contains(id)), "a leaving broker");
         check(added.iter().all(|id| brokers[id].is_up), "a stopped target");
-        check(added.iter().all(|id| !self.gone.contains(&(at, *id))), "a move back");
+        // After sizes have changed, a broker in the middle of the order may get another replica of the same partition.
+        let order = &goal.fullest_first[usize::from(before.bytes == 0)];
+        let rank = |ids: &[BrokerId]| ids.iter().filter_map(|id| order.iter().position(|it| it == id)).sum::<usize>();
+        let is_forward = rank(&added) > rank(&removed);
+        check(is_forward || added.iter().all(|id| !self.gone.contains(&(at, *id))), "a move back");
+        check(is_forward || added.is_empty() || goal.job != Some(Job::Balance), "a move against the order");
         check(removed.iter().all(|id| !goal.fill.contains(id)), "a move from a new broker");
         let drained = removed.iter().filter(|id| goal.drain.contains(id)).count();
-        check(added.iter().filter(|id| !goal.fill.contains(id)).count() <= drained, "a move between old brokers");
-        check(drained > 0 || before.replicas.iter().all(|id| brokers[id].is_up), "a fill beside a stopped broker");
-        check(!added.is_empty() || goal.fill.contains(&to[0]), "a leader for an old broker");
+        if goal.job.is_none() {
+            check(added.iter().filter(|id| !goal.fill.contains(id)).count() <= drained, "a move between old brokers");
+            check(drained > 0 || before.replicas.iter().all(|id| brokers[id].is_up), "a fill beside a stopped broker");
+            check(!added.is_empty() || goal.fill.contains(&to[0]), "a leader for an old broker");
+        }
 
         for id in removed {
             self.gone.insert((at, id));

@@ -5,12 +5,12 @@ use kafka_node::model::{BrokerId, Rng};
 
 use super::cluster::{Cluster, GB, drain, fill};
 
-fn between(rng: &mut Rng, least: i32, most: i32) -> i32 {
+pub fn between(rng: &mut Rng, least: i32, most: i32) -> i32 {
     least + rng.below((most - least + 1) as u64) as i32
 }
 
 /// Runs `test` with each seed. The output of a failed test ends with its seed.
-fn seeds(count: u64, test: impl Fn(&mut Rng)) {
+pub fn seeds(count: u64, test: impl Fn(&mut Rng)) {
     for seed in 0..count {
         println!("seed {seed}");
         test(&mut Rng::new(seed));
@@ -18,7 +18,7 @@ fn seeds(count: u64, test: impl Fn(&mut Rng)) {
 }
 
 /// Adds topics on the first `old` brokers. A quarter of them is empty, and the sizes of the others differ widely.
-fn add_topics(rng: &mut Rng, cluster: &mut Cluster, topics: i32, old: i32) {
+pub fn add_topics(rng: &mut Rng, cluster: &mut Cluster, topics: i32, old: i32) {
     for _ in 0..topics {
         let (topic, factor) = (format!("t{}", cluster.layout.partitions.len()), between(rng, 1, 3.min(old)));
         let (size, start) = (if rng.chance(25) { 0 } else { (GB / 1000) << rng.below(6) }, between(rng, 0, old));
@@ -30,7 +30,7 @@ fn add_topics(rng: &mut Rng, cluster: &mut Cluster, topics: i32, old: i32) {
 }
 
 /// A cluster with any mix of racks, small disks, stopped brokers and goals.
-fn troubled(rng: &mut Rng) -> (Cluster, Goal) {
+pub fn troubled(rng: &mut Rng) -> (Cluster, Goal) {
     let (old, new, racks) = (between(rng, 2, 7), between(rng, 0, 3), rng.below(4));
     let letters: String =
         (0..old + new).filter(|_| racks > 0).map(|_| char::from(b'a' + rng.below(racks) as u8)).collect();
@@ -52,7 +52,7 @@ fn troubled(rng: &mut Rng) -> (Cluster, Goal) {
 }
 
 /// A cluster with room and many partitions, and the numbers of its old and of all brokers.
-fn healthy(rng: &mut Rng) -> (Cluster, i32, i32) {
+pub fn healthy(rng: &mut Rng) -> (Cluster, i32, i32) {
     let old = between(rng, 3, 9);
     let all = old + between(rng, 1, 3);
     let mut cluster = Cluster::new(all);
@@ -61,13 +61,13 @@ fn healthy(rng: &mut Rng) -> (Cluster, i32, i32) {
 }
 
 /// Changes every size by a percentage in this range.
-fn drift(rng: &mut Rng, cluster: &mut Cluster, least: i32, most: i32) {
+pub fn drift(rng: &mut Rng, cluster: &mut Cluster, least: i32, most: i32) {
     for partition in &mut cluster.layout.partitions {
         partition.bytes = partition.bytes * (100 + between(rng, least, most)) as u64 / 100;
     }
 }
 
-fn assert_near(what: &str, value: u64, aim: u64, percent: u64) {
+pub fn assert_near(what: &str, value: u64, aim: u64, percent: u64) {
     assert!(value.abs_diff(aim) * 100 <= aim * percent, "{what}: {value} is not within {percent}% of {aim}");
 }
 

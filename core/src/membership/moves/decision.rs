@@ -171,7 +171,7 @@ impl Decider<'_> {
         if self.next.has_batch() || self.choose(&planned) {
             return;
         }
-        let of_new = |it: &&Partition| it.replicas.first().is_some_and(|first| goal.fill.contains(first));
+        let of_new = |it: &&Partition| it.replicas.first().is_some_and(|first| goal.elects(*first));
         self.elect(observed.layout.partitions.iter().filter(of_new).collect());
         if !unplaced.is_empty() {
             self.waits = Some(unplaced.join("; "));

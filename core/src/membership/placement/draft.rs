@@ -24,6 +24,7 @@ pub struct Draft<'a> {
     pub brokers: Vec<Member<'a>>,
     pub replicas: Vec<Vec<usize>>,
     pub is_changed: Vec<bool>,
+    /// The order of the moves.
     pub largest_first: Vec<usize>,
     /// The mean load of the targets after the drain, for each [`Kind`].
     pub share: [u64; 2],
@@ -37,7 +38,7 @@ pub struct Member<'a> {
     pub rack: Option<&'a str>,
     pub is_up: bool,
     pub leaves: bool,
-    /// The broker runs and stays.
+    /// The broker runs and stays, and no job spares it.
     pub is_target: bool,
     /// A target that is being filled.
     pub is_new: bool,
@@ -64,10 +65,12 @@ impl<'a> Draft<'a> {
         let replicas = layout.partitions.iter().map(|it| it.replicas.iter().map(&mut index).collect()).collect();
         let member = |id| {
             let (broker, leaves) = (layout.brokers.get(&id).unwrap_or(&UNKNOWN), goal.drain.contains(&id));
-            let (rack, is_up, is_target) = (broker.rack.as_deref(), broker.is_up, broker.is_up && !leaves);
+            let is_impaired = !broker.offline.is_empty() || broker.is_cordoned();
+            let is_spared = goal.job.is_some() && (is_impaired || goal.spared.contains(&id));
+            let (rack, is_up, is_target) =
+                (broker.rack.as_deref(), broker.is_up, broker.is_up && !leaves && !is_spared);
             let room = Room::new(layout, broker, |path| goal.directories.iter().any(|it| it.0 == id && it.1 == path));
             let is_new = is_target && goal.fill.contains(&id);
-            let is_impaired = !broker.offline.is_empty() || broker.is_cordoned();
             Member { id, rack, is_up, leaves, is_target, is_new, is_impaired, load: [0; 2], leaders: 0, room }
         };
         let mut sizes: Vec<_> = layout.partitions.iter().map(|it| Reverse(it.bytes)).zip(0..).collect();
@@ -88,7 +91,7 @@ impl<'a> Draft<'a> {
                 draft.brokers[at].leaders += usize::from(position == 0);
             }
         }
-        let (targets, shared) = (draft.targets().max(1), draft.brokers.iter().filter(|it| it.is_up || it.leaves));
+        let (targets, shared) = (draft.targets().max(1), draft.brokers.iter().filter(|it| it.is_target || it.leaves));
         draft.share = [0, 1].map(|kind| shared.clone().map(|it| it.load[kind]).sum::<u64>() / targets as u64);
         draft.leader_share = shared.map(|it| it.leaders).sum::<usize>() / targets;
         draft
@@ -118,13 +121,24 @@ impl<'a> Draft<'a> {
         brokers.iter().filter_map(|&at| self.brokers[at].rack).collect()
     }
 
-    /// Puts `to` in the place of `from`. If that is the first place, `to` keeps it only while it lacks leaders.
-    pub fn replace(&mut self, partition: usize, from: usize, to: usize) {
+    /// Gives the partition a further replica, as its last one.
+    pub fn add(&mut self, partition: usize, to: usize) {
+        self.receive(partition, to);
+        self.replicas[partition].push(to);
+    }
+
+    fn receive(&mut self, partition: usize, to: usize) {
         let ((kind, weight), bytes) = (self.weight(partition), self.bytes(partition));
-        self.brokers[from].load[kind as usize] -= weight;
         self.brokers[to].load[kind as usize] += weight;
         self.brokers[to].room.add(bytes);
         self.is_changed[partition] = true;
+    }
+
+    /// Puts `to` in the place of `from`. If that is the first place, `to` keeps it only while it lacks leaders.
+    pub fn replace(&mut self, partition: usize, from: usize, to: usize) {
+        let (kind, weight) = self.weight(partition);
+        self.brokers[from].load[kind as usize] -= weight;
+        self.receive(partition, to);
         self.replicas[partition].iter_mut().filter(|at| **at == from).for_each(|at| *at = to);
         if self.replicas[partition][0] == to {
             self.brokers[from].leaders -= 1;

@@ -22,6 +22,8 @@ pub enum Cause {
         if *.staying == 1 { "" } else { "s" }
     )]
     Brokers { factor: usize, staying: usize },
+    #[error("fewer than {0} brokers can have a replica; the others are cordoned, left empty, or have an offline disk")]
+    Closed(usize),
     #[error("broker {0} is needed, but is not running; start it")]
     Stopped(BrokerId),
     #[error(

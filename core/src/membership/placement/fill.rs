@@ -7,17 +7,29 @@ use crate::model::Rng;
 
 /// A fill must bring a broker closer to its share by this many percent of the share. It then goes all the way, so sizes
 /// that drift afterwards cause no further moves.
-const LEAST_GAIN: u64 = 5;
+pub const LEAST_GAIN: u64 = 5;
 
 /// Each round allows heavier replicas than the one before.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Round {
+pub enum Round {
     /// The old broker keeps its share.
     Surplus,
     /// The old broker keeps as much as the new one has. With racks, that can be less than the share.
     Level,
     /// The new broker may pass its share, if it ends closer to it.
     Nearest,
+}
+
+/// How the loads of two brokers differ.
+pub struct Gap {
+    pub from: usize,
+    pub to: usize,
+    /// What `from` has more than `to`.
+    pub gap: u64,
+    /// What `to` has less than the share.
+    pub lack: u64,
+    /// What `from` has more than the share.
+    pub surplus: u64,
 }
 
 pub fn replicas(draft: &mut Draft<'_>) {
@@ -27,7 +39,11 @@ pub fn replicas(draft: &mut Draft<'_>) {
         new.retain(|&at| draft.brokers[at].load[kind as usize] < share);
         while !new.is_empty() {
             let (mut trial, count) = (draft.clone(), new.len());
-            let gains = spread(&mut trial, kind, &new);
+            let gains = spread(&mut trial, kind, &new, |round, Gap { gap, lack, surplus, .. }| match round {
+                Round::Surplus => lack.min(surplus),
+                Round::Level => lack.min(gap / 2),
+                Round::Nearest => gap.min(2 * lack).saturating_sub(1),
+            });
             new.retain(|&at| gains[at] > share / 100 * LEAST_GAIN);
             if new.len() == count {
                 *draft = trial;
@@ -37,8 +53,9 @@ pub fn replicas(draft: &mut Draft<'_>) {
     }
 }
 
-/// Moves replicas from the fullest old broker to the emptiest of `new`. Returns how much each broker gained.
-fn spread(draft: &mut Draft<'_>, kind: Kind, new: &[usize]) -> Vec<u64> {
+/// Moves replicas from the fullest old broker to the emptiest of `new`. `limit` is the most that such a replica may
+/// weigh. Returns how much each broker gained.
+pub fn spread(draft: &mut Draft<'_>, kind: Kind, new: &[usize], limit: impl Fn(Round, Gap) -> u64) -> Vec<u64> {
     let (share, targets, count) = (draft.share[kind as usize], draft.targets(), draft.brokers.len());
     let load = |draft: &Draft<'_>, at: usize| draft.brokers[at].load[kind as usize];
     let (mut offers, mut gains) = (vec![Vec::new(); count], vec![0; count]);
@@ -69,11 +86,7 @@ fn spread(draft: &mut Draft<'_>, kind: Kind, new: &[usize]) -> Vec<u64> {
             let from = sources[fullest].0;
             let (lack, gap) =
                 (share.saturating_sub(load(draft, to)), load(draft, from).saturating_sub(load(draft, to)));
-            let limit = match round {
-                Round::Surplus => lack.min(load(draft, from).saturating_sub(share)),
-                Round::Level => lack.min(gap / 2),
-                Round::Nearest => gap.min(2 * lack).saturating_sub(1),
-            };
+            let limit = limit(round, Gap { from, to, gap, lack, surplus: load(draft, from).saturating_sub(share) });
             let passes_leader =
                 draft.brokers[from].leaders > draft.leader_share && draft.brokers[to].leaders < draft.leader_share;
             let suits = |&(pass, weight, partition): &(u8, u64, usize)| {
@@ -84,7 +97,7 @@ fn spread(draft: &mut Draft<'_>, kind: Kind, new: &[usize]) -> Vec<u64> {
             };
             let is_hopeless = offers[from].first().min(offers[from].last()).is_none_or(|lightest| lightest.0 > limit);
             if let Some((_, weight, partition)) = if is_hopeless { None } else { sources[fullest].1.find(suits) } {
-                gains[to] += weight.min(gap.min(2 * lack) - weight);
+                gains[to] += weight.min(gap.min(2 * lack).saturating_sub(weight));
                 draft.replace(partition, from, to);
             } else {
                 drop(sources.remove(fullest));
@@ -125,22 +138,25 @@ fn is_allowed(draft: &Draft<'_>, partition: usize, from: usize, to: usize) -> bo
         && draft.brokers[to].room.fits(draft.bytes(partition))
 }
 
-/// Takes preferred leaders from the old brokers that have the most, if possible of partitions that move anyway.
-pub fn leaders(draft: &mut Draft<'_>) {
-    let (share, count) = (draft.leader_share, draft.brokers.len());
-    // For each new broker and each old leader, the partitions that the new broker follows.
-    let lacks = |at: usize| draft.brokers[at].is_new && draft.brokers[at].leaders < share;
-    let mut offers: Vec<_> = (0..count).map(|to| vec![Vec::new(); if lacks(to) { count } else { 0 }]).collect();
+/// For each new and each old leader that `may_pass` allows, the partitions that could change so, the best one last.
+pub fn leader_offers(draft: &Draft<'_>, may_pass: impl Fn(usize, usize) -> bool) -> Vec<Vec<Vec<(bool, u64, usize)>>> {
+    let mut offers = vec![vec![Vec::new(); draft.brokers.len()]; draft.brokers.len()];
     for (partition, replicas) in draft.replicas.iter().enumerate() {
-        for &to in replicas.iter().filter(|&&to| lacks(to)) {
-            if !draft.brokers[replicas[0]].is_new && is_movable(draft, partition) {
-                // A scrambled order favours no topic and no size.
-                let order = Rng::new(partition as u64).next_u64();
-                offers[to][replicas[0]].push((draft.is_changed[partition], order, partition));
-            }
+        for &to in replicas.iter().skip(1).filter(|&&to| may_pass(replicas[0], to) && is_movable(draft, partition)) {
+            // A scrambled order favours no topic and no size.
+            let order = Rng::new(partition as u64).next_u64();
+            offers[to][replicas[0]].push((draft.is_changed[partition], order, partition));
         }
     }
     offers.iter_mut().flatten().for_each(|list| list.sort_unstable());
+    offers
+}
+
+/// Takes preferred leaders from the old brokers that have the most, if possible of partitions that move anyway.
+pub fn leaders(draft: &mut Draft<'_>) {
+    let (share, count) = (draft.leader_share, draft.brokers.len());
+    let lacks = |at: usize| draft.brokers[at].is_new && draft.brokers[at].leaders < share;
+    let mut offers = leader_offers(draft, |from, to| lacks(to) && !draft.brokers[from].is_new);
     let mut open: Vec<usize> = (0..count).filter(|&to| lacks(to)).collect();
     while let Some(&to) = open.iter().min_by_key(|&&to| draft.brokers[to].leaders) {
         let has = |at: usize| draft.brokers[at].leaders;

@@ -1,6 +1,7 @@
 //! What the planner knows of a cluster, what it has to reach, and what it returns.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -75,6 +76,45 @@ pub struct Goal {
     pub drain: Vec<BrokerId>,
     /// Log directories that are removed from brokers that stay.
     pub directories: Vec<(BrokerId, String)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: Option<Job>,
+    /// Brokers that get nothing from the job.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub spared: Vec<BrokerId>,
+    /// For [`Job::Balance`]: the brokers at its beginning, by their bytes and by their tiny partitions. A list is empty
+    /// if they were even.
+    #[serde(skip_serializing_if = "are_empty")]
+    pub fullest_first: [Vec<BrokerId>; 2],
+}
+
+fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {
+    lists.iter().all(Vec::is_empty)
+}
+
+impl Goal {
+    /// Whether this broker has to lead at the end wherever it is the preferred leader.
+    pub fn elects(&self, broker: BrokerId) -> bool {
+        self.fill.contains(&broker) || self.job == Some(Job::Balance)
+    }
+}
+
+/// Moves that an operator requests, and that no configuration describes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "is")]
+pub enum Job {
+    /// Each partition of these topics gets at least `factor` replicas. No topic means all topics.
+    Raise { factor: usize, topics: Vec<String> },
+    /// The brokers get equal bytes and equal numbers of leaders.
+    Balance,
+}
+
+impl fmt::Display for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Job::Raise { factor, .. } => write!(f, "raise the replication factor to {factor}"),
+            Job::Balance => f.write_str("even out the brokers"),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

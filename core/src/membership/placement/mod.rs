@@ -1,21 +1,25 @@
 //! Plans which replicas move where.
 //!
 //! A plan is not stored: its first moves run, and the rest is planned again. That ends, because every move takes a
-//! replica off a broker or directory that leaves, or takes a replica or a leader from an old broker to a new one.
-//! Absent on purpose: moves between old brokers.
+//! replica off a broker or directory that leaves, or takes a replica or a leader from an old broker to a new one, or
+//! adds a replica that a partition lacks. Replicas move between old brokers only on request (`balance`).
 
+mod balance;
 mod draft;
 mod drain;
 mod fill;
 mod layout;
+mod raise;
 mod room;
 
 use std::collections::BTreeSet;
 
-use draft::Draft;
-pub use layout::{Broker, Directory, Goal, Layout, Move, Partition, Placement, Space};
+pub use balance::uneven;
+use draft::{Draft, Kind};
+pub use layout::{Broker, Directory, Goal, Job, Layout, Move, Partition, Placement, Space};
 
-/// The moves that reach `goal`. A fill takes what it can get, so it adds nothing to [`Placement::unplaced`].
+/// The moves that reach `goal`. A fill and a balance take what they can get, so they add nothing
+/// to [`Placement::unplaced`].
 pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
     let mut draft = Draft::new(layout, goal);
     let mut unplaced = drain::Unplaced::new();
@@ -23,9 +27,18 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
     let inside = drain::directories(&mut draft, goal, &mut unplaced);
     let mut rooms: Vec<_> = draft.brokers.iter().map(|broker| broker.room.clone()).collect();
     drain::brokers(&mut draft, &mut unplaced);
+    if let Some(Job::Raise { factor, topics }) = &goal.job {
+        raise::replicas(&mut draft, *factor, topics, &mut unplaced);
+    }
     let drained = draft.clone();
     fill::replicas(&mut draft);
     fill::leaders(&mut draft);
+    if goal.job == Some(Job::Balance) {
+        for kind in [Kind::Data, Kind::Tiny] {
+            balance::replicas(&mut draft, kind, &goal.fullest_first[kind as usize]);
+        }
+        balance::leaders(&mut draft);
+    }
 
     let mut placement = Placement { unplaced: drain::sentences(layout, &unplaced), ..Placement::default() };
     let (mut reordered, mut left) = (Vec::new(), BTreeSet::new());
@@ -37,9 +50,12 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
         let lists = [&draft, &drained].into_iter().filter(|it| it.is_changed[partition]);
         let fits = |list: &&Vec<usize>| list.iter().filter(is_added).all(|&at| rooms[at].fits(before.bytes));
         let Some(list) = lists.map(|it| &it.replicas[partition]).find(fits) else { continue };
-        list.iter().filter(is_added).for_each(|&at| rooms[at].add(before.bytes));
-        let copies = list.iter().filter(is_added).count() as u64;
         let to: Vec<_> = list.iter().map(|&at| draft.brokers[at].id).collect();
+        list.iter().filter(is_added).for_each(|&at| rooms[at].add(before.bytes));
+        for (room, broker) in rooms.iter_mut().zip(&draft.brokers) {
+            room.loses_replica |= before.replicas.contains(&broker.id) && !to.contains(&broker.id);
+        }
+        let copies = list.iter().filter(is_added).count() as u64;
         left.extend(before.replicas.iter().filter(|id| !to.contains(id)).map(|&id| (partition, id)));
         placement.bytes += copies * before.bytes;
         if copies > 0 { &mut placement.moves } else { &mut reordered }.push(Move::Replicas { partition, to });

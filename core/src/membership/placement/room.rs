@@ -20,6 +20,8 @@ pub struct Room<'a> {
     left: Vec<u64>,
     /// The directory to which a partition is being copied, and whether the rest of it fits there.
     arriving: BTreeMap<usize, (&'a str, bool)>,
+    /// A replica leaves at an unknown time, so any directory may have the fewest partitions when the next one arrives.
+    pub loses_replica: bool,
 }
 
 #[derive(Clone)]
@@ -54,7 +56,7 @@ impl<'a> Room<'a> {
                 is_equal && both > SAME_FREE && used > both / 4 * 3
             })
         };
-        let mut room = Room { places: Vec::new(), left: Vec::new(), arriving: BTreeMap::new() };
+        let mut room = Room { places: Vec::new(), left: Vec::new(), arriving: BTreeMap::new(), loses_replica: false };
         for (at, Directory { path, partitions, arriving, .. }) in all.iter().enumerate() {
             let disk = (0..at).find(|&other| is_shared(at, other)).map_or(at, |other| room.places[other].disk);
             let (is_removed, is_cordoned) = (is_removed(path), broker.cordoned.contains(path));
@@ -72,10 +74,16 @@ impl<'a> Room<'a> {
     /// Whether a new replica fits. A broker that does not list its directories has unknown space, which counts as room.
     pub fn fits(&self, bytes: u64) -> bool {
         let fits = |at: usize| self.left[self.places[at].disk] >= bytes;
+        if self.loses_replica {
+            return (0..self.places.len()).all(fits);
+        }
         self.places.is_empty() || self.next(false).is_some_and(fits) && self.next(true).is_some_and(fits)
     }
 
     pub fn add(&mut self, bytes: u64) {
+        if self.loses_replica {
+            return self.left.iter_mut().for_each(|left| *left = left.saturating_sub(bytes));
+        }
         let (first, last) = (self.next(true), self.next(false));
         for at in first.into_iter().chain(last.filter(|_| last != first)) {
             let place = &mut self.places[at];
