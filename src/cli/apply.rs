@@ -3,7 +3,9 @@
 //!
 //! Effects: the shared documents, the clock, signals, the terminal.
 
-use clap::{Args, Subcommand};
+use std::collections::BTreeSet;
+
+use clap::{ArgGroup, Args, Subcommand, value_parser};
 use serde_json::json;
 
 use crate::cluster::documents::roll::RollState;
@@ -17,6 +19,7 @@ use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::inquiry;
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::stage::Stage;
+use crate::membership::placement::Job;
 use crate::model::{Role, parse_size, size};
 use crate::workflow::CommandError;
 
@@ -32,27 +35,11 @@ use super::roll::{StatusArgs, stage_lines};
 pub(super) struct ApplyArgs {
     #[command(subcommand)]
     verb: Option<ApplyVerb>,
-    /// Check all nodes and print the steps, but change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Do not ask for confirmation
-    #[arg(long, short = 'y')]
-    yes: bool,
+    #[command(flatten)]
+    start: StartArgs,
     /// Refuse a change that cannot be undone, such as a shorter retention
     #[arg(long)]
     reversible: bool,
-    /// Do not wait for the end
-    #[arg(long)]
-    detach: bool,
-    /// With --yes: also repeat a change to this configuration that has failed or was aborted
-    #[arg(long)]
-    retry: bool,
-    /// Print the steps as JSON; needs --yes or --dry-run
-    #[arg(long)]
-    json: bool,
-    /// Bytes a second that each broker may copy for moves [default: 50m, or that of unfinished moves]
-    #[arg(long, value_name = "SIZE", value_parser = throttle)]
-    throttle: Option<u64>,
     /// Move no replicas to new brokers, in later runs too
     #[arg(long)]
     leave_empty: bool,
@@ -61,13 +48,57 @@ pub(super) struct ApplyArgs {
     fill: Vec<String>,
 }
 
+/// How a change or a job begins.
+#[derive(Clone, Debug, Args)]
+struct StartArgs {
+    /// Check all nodes and print the steps, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y')]
+    yes: bool,
+    /// Do not wait for the end
+    #[arg(long)]
+    detach: bool,
+    /// With --yes: also repeat the same change or job if it has failed or was aborted
+    #[arg(long)]
+    retry: bool,
+    /// Print the steps as JSON; needs --yes or --dry-run
+    #[arg(long)]
+    json: bool,
+    /// Bytes a second that each broker may copy for moves [default: 50m, or that of unfinished moves]
+    #[arg(long, value_name = "SIZE", value_parser = throttle)]
+    throttle: Option<u64>,
+}
+
 #[derive(Clone, Debug, Subcommand)]
 enum ApplyVerb {
     /// Print what a change to these files could not undo
     ///
     /// The other nodes need not have the files yet. Exits with 1 if there is something, and with 69 if no broker runs.
     Preview,
-    /// Show the last change
+    /// Raise the replication factor of topics
+    ///
+    /// Adds replicas in other racks and on the emptiest brokers. It removes none, and the preferred leaders stay.
+    #[command(group = ArgGroup::new("which").required(true))]
+    ReplicationFactor {
+        /// The least number of replicas for each partition
+        #[arg(value_parser = value_parser!(u8).range(1..))]
+        factor: u8,
+        /// This topic; may be repeated
+        #[arg(long, value_name = "NAME", group = "which", value_delimiter = ',')]
+        topic: Vec<String>,
+        /// All topics with fewer replicas, internal ones too
+        #[arg(long, group = "which")]
+        all: bool,
+        #[command(flatten)]
+        start: StartArgs,
+    },
+    /// Even out the bytes and the leaders of the brokers, once
+    ///
+    /// Does nothing if no broker would gain or lose 5 % of its share.
+    Balance(StartArgs),
+    /// Show the last change or job
     Status(StatusArgs),
     /// Pause after the current node or batch of moves
     Pause,
@@ -91,14 +122,24 @@ fn throttle(text: &str) -> Result<u64, String> {
 }
 
 pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
-    if args.json && !args.yes && !args.dry_run {
+    let (start, job) = match &args.verb {
+        Some(ApplyVerb::ReplicationFactor { factor, topic, start, .. }) => {
+            let topics = Vec::from_iter(BTreeSet::from_iter(topic).into_iter().cloned());
+            (start, Some(Job::Raise { factor: usize::from(*factor), topics }))
+        }
+        Some(ApplyVerb::Balance(start)) => (start, Some(Job::Balance)),
+        _ => (&args.start, None),
+    };
+    if start.json && !start.yes && !start.dry_run {
         return fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run");
     }
     with_store(config, async |store| {
-        let planner = RealPlanner { config, store, tell: &|text| _ = args.json || print(text) };
+        let planner = RealPlanner { config, store, tell: &|text| _ = start.json || print(text) };
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
-            None => return begin(&command, args).await.unwrap_or_else(|error| failed(&error)),
+            None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
+                return begin(&command, args, start, job.clone()).await.unwrap_or_else(|error| failed(&error));
+            }
             Some(ApplyVerb::Preview) => return preview(config, store).await,
             Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, false, Screen::new()).await,
             Some(ApplyVerb::Status(args)) => return status(store, args.json).await,
@@ -115,10 +156,15 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
     })
 }
 
-async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) -> Result<Exit, CommandError> {
+async fn begin(
+    command: &Command<'_, Store, RealPlanner<'_>>,
+    args: &ApplyArgs,
+    start: &StartArgs,
+    job: Option<Job>,
+) -> Result<Exit, CommandError> {
     let config = command.config;
-    let tell = |text: &str| args.json || print(text);
-    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle: args.throttle };
+    let tell = |text: &str| start.json || print(text);
+    let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle: start.throttle, job };
     for name in &args.fill {
         match config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name && !node.leaves) {
             Some(node) => request.fill.push(node.broker),
@@ -129,13 +175,21 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
     }
     tell("every node compares its configuration with what runs");
     // A person who is asked, or only looks, decides about a change that has failed or was aborted.
-    let retries = args.retry || !args.yes || args.dry_run;
+    let retries = start.retry || !start.yes || start.dry_run;
+    let mut idle = Exit::Yes;
     // With the id of the change, and its state if another command has started it.
     let (planned, change) = loop {
         let (planned, before) = match command.compare(&request, retries).await? {
             Comparison::Planned(planned, before) => (planned, before),
+            Comparison::BehindJob(job, state) => {
+                let note = format!("the job \"{job}\" is not finished ({state}); see kafka-node apply status");
+                tell(&format!("note: {note}\nnothing to do: the configuration has not changed since that job began"));
+                idle = if state == RollState::Running || start.dry_run { Exit::Yes } else { Exit::TryLater };
+                break (Planned { notes: vec![note], ..Planned::default() }, None);
+            }
             Comparison::InProgress(change, state) => {
-                tell("the change to this configuration is in progress");
+                let what = if request.job.is_some() { "this job" } else { "the change to this configuration" };
+                tell(&format!("{what} is in progress"));
                 let stages = change.flow.stages.iter().skip(change.flow.done);
                 let stages = stages.map(|it| (it.clone(), "in progress".to_owned())).collect();
                 break (Planned { stages, ..Planned::default() }, Some((change.flow.id, Some(state))));
@@ -146,11 +200,11 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
             return Ok(fail(Exit::No, &format!("nothing was changed: --reversible\n{losses}")));
         }
         let throttle = request.throttle_after(&before);
-        tell(&describe(config, &planned, throttle));
-        if args.dry_run {
+        tell(&describe(config, request.job.as_ref(), &planned, throttle));
+        if start.dry_run {
             break (planned, None);
         }
-        if !args.yes
+        if !start.yes
             && !planned.stages.is_empty()
             && let Err(exit) = confirm("carry out these steps?", "nothing was changed")
         {
@@ -162,22 +216,23 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
             Start::Overtaken => drop(tell("another kafka-node apply was faster")),
         }
     };
-    let exit = match change.filter(|_| !args.dry_run) {
-        Some((id, joined)) if !args.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
-            let screen = if args.json { Screen::silent() } else { Screen::new() };
-            follow(command.documents, Some(&id), args.yes && joined.is_some(), screen).await
+    let exit = match change.filter(|_| !start.dry_run) {
+        Some((id, joined)) if !start.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
+            let screen = if start.json { Screen::silent() } else { Screen::new() };
+            follow(command.documents, Some(&id), start.yes && joined.is_some(), screen).await
         }
         Some(_) => {
-            tell("the change has started; to see its progress, run on any node: kafka-node apply status");
+            let what = if request.job.is_some() { "job" } else { "change" };
+            tell(&format!("the {what} has started; to see its progress, run on any node: kafka-node apply status"));
             Exit::Yes
         }
-        None if planned.stages.is_empty() => Exit::Yes,
+        None if planned.stages.is_empty() => idle,
         None => {
             tell("nothing was changed: --dry-run");
             Exit::Yes
         }
     };
-    if args.json {
+    if start.json {
         let steps = planned.stages.iter().map(|(stage, reason)| json!({"step": stage.to_string(), "reason": reason}));
         let (changed, steps) = (!planned.stages.is_empty(), steps.collect::<Vec<_>>());
         print(&format!(
@@ -188,7 +243,7 @@ async fn begin(command: &Command<'_, Store, RealPlanner<'_>>, args: &ApplyArgs) 
     Ok(exit)
 }
 
-fn describe(config: &Config, planned: &Planned, throttle: u64) -> String {
+fn describe(config: &Config, job: Option<&Job>, planned: &Planned, throttle: u64) -> String {
     let mut lines: Vec<String> = planned.notes.iter().map(|note| format!("note: {note}")).collect();
     for (index, (stage, reason)) in planned.stages.iter().enumerate() {
         lines.push(format!("{:>2}. {stage}", index + 1));
@@ -199,7 +254,13 @@ fn describe(config: &Config, planned: &Planned, throttle: u64) -> String {
     }
     lines.extend((!planned.irreversible.is_empty()).then(|| irreversible(&planned.irreversible)));
     if planned.stages.is_empty() {
-        lines.push("nothing to do: all nodes run as the configuration says".to_owned());
+        lines.push(match job {
+            None => "nothing to do: all nodes run as the configuration says".to_owned(),
+            Some(Job::Raise { factor, .. }) => format!("nothing to do: the topics have at least {factor} replicas"),
+            Some(Job::Balance) => {
+                "nothing to do: the brokers are as even as their racks, disks and partitions allow".to_owned()
+            }
+        });
         lines.extend(config.nodes.iter().filter(|node| node.leaves).map(|node| has_left(node.name.as_str())));
     }
     lines.join("\n")
@@ -272,22 +333,24 @@ fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End
         Stage::Remove { node, .. } => Some(format!("\n{}", has_left(node))),
         _ => None,
     });
+    let (what, again) = match change.job() {
+        Some(_) => ("job", "run the same command with --retry"),
+        None => ("change", "kafka-node apply --retry"),
+    };
     Some(match state {
         RollState::Paused { by } if until_pause => {
             let help = "to continue: kafka-node apply resume; to end it: kafka-node apply abort";
-            (Exit::TryLater, format!("{by} has paused the change\n  help: {help}"))
+            (Exit::TryLater, format!("{by} has paused the {what}\n  help: {help}"))
         }
         RollState::Running | RollState::Paused { .. } => return None,
-        RollState::Done => (Exit::Yes, format!("the change is done{}", removed.collect::<String>())),
-        RollState::Aborted { .. } => (
-            Exit::No,
-            "the change was aborted; the completed steps stay\n  help: to continue: kafka-node apply --retry"
-                .to_owned(),
-        ),
+        RollState::Done => (Exit::Yes, format!("the {what} is done{}", removed.collect::<String>())),
+        RollState::Aborted { .. } => {
+            (Exit::No, format!("the {what} was aborted; the completed steps stay\n  help: to continue: {again}"))
+        }
         RollState::Stopped { node, reason } => {
             let help =
                 "correct the configuration, and run kafka-node apply; after another fix: kafka-node apply resume";
-            let text = format!("the change has stopped at {node}: {reason}\n  the remaining steps have not begun");
+            let text = format!("the {what} has stopped at {node}: {reason}\n  the remaining steps have not begun");
             (Exit::No, format!("{text}\n  help: {help}"))
         }
     })

@@ -189,7 +189,9 @@ fn exit_codes(command: &Command) -> String {
 fn usage(argument: &Arg) -> String {
     let names = argument.get_value_names().into_iter().flatten().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     let takes_value = matches!(argument.get_action(), ArgAction::Set | ArgAction::Append);
-    let Some(long) = argument.get_long() else { return format!("[{names}]") };
+    let Some(long) = argument.get_long() else {
+        return if argument.is_required_set() { names } else { format!("[{names}]") };
+    };
     let short = argument.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
     let is_optional = argument.get_num_args().is_some_and(|range| range.min_values() == 0);
     let names = if is_optional { format!("[{names}]") } else { names };

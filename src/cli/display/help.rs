@@ -38,6 +38,9 @@ roll reset --because "damaged plan"
 apply --dry-run
 apply --yes --throttle 100m
 apply preview
+apply replication-factor 3 --topic orders
+apply replication-factor 3 --all --dry-run
+apply balance --throttle 100m
 apply status --watch
 apply pause
 apply resume --throttle 200m

@@ -38,7 +38,10 @@ impl Planner for RealPlanner<'_> {
         let files = self.config.origin.config().map_err(|error| vec![error.to_string()])?;
         let (observed, quorum) =
             tokio::join!(observe(self.config, self.store, CLUSTER_TIMEOUT * 3), self.quorum(&reports));
-        let seen = inquiry::read(self.config, self.store, &reports).await;
+        let mut seen = inquiry::read(self.config, self.store, &reports).await;
+        if request.job.is_some() {
+            seen.min_insync = inquiry::min_insync(self.config).await.unwrap_or_default();
+        }
         let running = observed.as_ref().map(moves::running).unwrap_or_default();
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), running, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;
@@ -53,7 +56,7 @@ impl Planner for RealPlanner<'_> {
             return Err(found.refusals);
         }
         planned.notes.extend(found.notes);
-        let credentials = outdated(&HostRoot::machine());
+        let credentials = if request.job.is_none() { outdated(&HostRoot::machine()) } else { Vec::new() };
         planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
         // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".
         if planned.stages.is_empty() && !credentials.is_empty() { Err(planned.notes) } else { Ok(planned) }

@@ -22,6 +22,8 @@ use super::voters::{make_static, quorum};
 mod entries;
 #[path = "planning/irreversible.rs"]
 mod irreversible;
+#[path = "planning/jobs.rs"]
+mod jobs;
 #[path = "planning/servers.rs"]
 mod servers;
 

@@ -1,5 +1,7 @@
 //! What a new `kafka-node apply` does about the last change, and which tasks a duty has.
 
+use kafka_node::cluster::documents::json;
+use kafka_node::cluster::documents::procedure::Procedure;
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, EDITED};
@@ -8,7 +10,7 @@ use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::apply::succession::{Succession, succession};
 use kafka_node::membership::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node::membership::moves::Mode;
-use kafka_node::membership::placement::{Broker, Directory, Goal, Layout};
+use kafka_node::membership::placement::{Broker, Directory, Goal, Job, Layout};
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb};
 
 use super::document::{change, with_batch};
@@ -31,9 +33,10 @@ fn stopped(reason: &str) -> RollState {
 fn successions(last: Change, roll: Option<RollDoc>) -> [&'static str; 3] {
     let doc = ApplyDoc { change: Some(last), ..ApplyDoc::default() };
     [("f1", false), ("f1", true), ("f2", false)].map(|(files, retries)| {
-        match succession(&doc, roll.as_ref(), files, retries) {
+        match succession(&doc, roll.as_ref(), files, None, retries) {
             Succession::Plans => "plans",
             Succession::Joins => "joins",
+            Succession::Yields => "yields",
             Succession::IfCorrected => "if corrected",
             Succession::IfEmpty(_) => "if empty",
             Succession::Refused(_) => "refused",
@@ -117,4 +120,41 @@ fn a_worker_that_waits_to_end_moves_loads_the_planned_files_unless_the_change_ha
         tasks[1] == Task::IfWaiting(Action::SameLoaded)
     };
     assert_eq!([reloads(0), reloads(1)], [false, true]);
+}
+
+fn job(state: RollState) -> Change {
+    let mut change = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
+    change.flow.state = state;
+    change
+}
+
+#[test]
+fn automation_leaves_a_job_alone_and_only_the_same_job_joins_it() {
+    assert_eq!(successions(job(RollState::Running), None), ["yields", "yields", "refused"]);
+    assert_eq!(successions(job(Order::Pause.state("root")), None), ["yields", "yields", "refused"]);
+    assert_eq!(successions(job(stopped(EDITED)), None), ["yields", "plans", "plans"]);
+    assert_eq!(successions(job(Order::Abort.state("root")), None), ["plans"; 3]);
+    let after =
+        |last, job| succession(&ApplyDoc { change: Some(last), ..ApplyDoc::default() }, None, "f1", Some(&job), false);
+    assert_eq!(after(job(RollState::Running), Job::Balance), Succession::Joins);
+    assert!(matches!(after(job(Order::Abort.state("root")), Job::Balance), Succession::IfEmpty(_)));
+    assert!(matches!(
+        after(job(RollState::Running), Job::Raise { factor: 3, topics: Vec::new() }),
+        Succession::Refused(_)
+    ));
+    assert!(matches!(after(change(&[restart(&[])]), Job::Balance), Succession::Refused(_)));
+}
+
+/// `json::parse` is how kafka-node 0.3.0 reads the document.
+#[test]
+fn an_earlier_release_takes_the_document_for_a_later_one_while_a_job_has_work_left() {
+    let is_hidden = |change| {
+        let doc = ApplyDoc { change: Some(change), ..ApplyDoc::default() };
+        assert_eq!(ApplyDoc::parse(doc.render().as_bytes()).as_ref(), Ok(&doc));
+        json::parse::<ApplyDoc>(doc.render().as_bytes(), "it").is_err_and(|error| error.is_of_later_release())
+    };
+    let aborted = job(Order::Abort.state("root"));
+    assert!(is_hidden(job(RollState::Running)) && is_hidden(job(Order::Pause.state("root"))));
+    assert!(is_hidden(Change { moving: with_batch(), ..aborted.clone() }));
+    assert!(!is_hidden(aborted) && !is_hidden(job(RollState::Done)) && !is_hidden(change(&[restart(&[])])));
 }

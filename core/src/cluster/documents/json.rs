@@ -38,19 +38,29 @@ struct Versioned<'a, T> {
 /// Renders a document as one line of JSON, with the format version. Texts are truncated and cleaned in the same way as
 /// by [`parse`].
 pub fn render(document: &impl Serialize) -> String {
+    render_as(VERSION, document)
+}
+
+/// As [`render`]. A release that does not know this `version` neither reads, changes nor resets the document.
+pub(crate) fn render_as(version: u64, document: &impl Serialize) -> String {
     // Serializing strings, numbers and lists cannot fail.
-    let mut value = serde_json::to_value(Versioned { v: VERSION, document }).unwrap_or_default();
+    let mut value = serde_json::to_value(Versioned { v: version, document }).unwrap_or_default();
     clean(&mut value, MAX_TEXT);
     value.to_string()
 }
 
 /// Parses the output of [`render`]. `what` names the document in the error, for example "the lock".
 pub fn parse<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, ParseError> {
+    parse_up_to(VERSION, bytes, what)
+}
+
+/// As [`parse`], for a document that has several format versions.
+pub(crate) fn parse_up_to<T: DeserializeOwned>(latest: u64, bytes: &[u8], what: &str) -> Result<T, ParseError> {
     let value = object(bytes, what, MAX_TEXT)?;
     match value.get("v").and_then(Value::as_u64) {
-        Some(VERSION) => deserialize(value, what),
-        Some(other) if other > VERSION => Err(ParseError(format!(
-            "{what} has format version {other}, but this kafka-node supports only version {VERSION}; {LATER_RELEASE}"
+        Some(known) if (VERSION..=latest).contains(&known) => deserialize(value, what),
+        Some(other) if other > latest => Err(ParseError(format!(
+            "{what} has format version {other}, but this kafka-node supports only version {latest}; {LATER_RELEASE}"
         ))),
         Some(_) | None => Err(ParseError(format!("{what} has no format version"))),
     }

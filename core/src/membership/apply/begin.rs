@@ -9,10 +9,11 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};
+use crate::membership::placement::Job;
 use crate::membership::report::NodeReport;
 use crate::model::{Presence, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
-use crate::workflow::{CommandError, Documents, exclusion, orders, question};
+use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
 use super::planning::{Planned, Request};
@@ -48,6 +49,8 @@ pub struct Command<'a, D, P> {
 pub enum Comparison {
     /// A change to this configuration has been started before, and has this state.
     InProgress(Box<Change>, RollState),
+    /// This job has begun since these files were applied, and has this state. Nothing was compared.
+    BehindJob(Job, RollState),
     Planned(Planned, Box<ApplyDoc>),
 }
 
@@ -71,21 +74,27 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     /// `retries`: a person wants to repeat a change that has failed or was aborted.
     pub async fn compare(&self, request: &Request, retries: bool) -> Result<Comparison, CommandError> {
         let read = async || self.documents.read_with_roll::<ApplyDoc>().await.map_err(CommandError::unavailable);
+        let (fingerprint, job) = (&self.config.fingerprint, request.job.as_ref());
         loop {
             let (before, roll) = read().await?;
-            match (succession(&before, roll.as_ref(), &self.config.fingerprint, retries), &before.change) {
+            match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
+                (Succession::Yields, Some(last)) => {
+                    let running = last.job().filter(|_| request.fill.is_empty());
+                    let running = running.ok_or_else(|| refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]))?;
+                    return Ok(Comparison::BehindJob(running.clone(), last.flow.state.clone()));
+                }
                 (Succession::Joins, Some(last)) => return Ok(Comparison::joining(last, roll.as_ref())),
                 (Succession::Refused(error), _) => return Err(error),
                 _ => {}
             }
-            let Some(reports) = self.survey(&before).await? else { continue };
+            let Some(reports) = self.survey(&before, job).await? else { continue };
             let (doc, roll) = read().await?;
             if !doc.has_same_change(&before) {
                 continue;
             }
-            let succession = succession(&doc, roll.as_ref(), &self.config.fingerprint, retries);
+            let succession = succession(&doc, roll.as_ref(), fingerprint, job, retries);
             match (&succession, &doc.change) {
-                (Succession::Joins | Succession::Refused(_), _) => continue,
+                (Succession::Joins | Succession::Yields | Succession::Refused(_), _) => continue,
                 (Succession::IfCorrected, Some(last)) if !reports.iter().any(|report| report.needs_reload) => {
                     return Ok(Comparison::joining(last, roll.as_ref()));
                 }
@@ -95,17 +104,17 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
                 Err(_) if !read().await?.0.has_same_change(&before) => continue,
-                Err(reasons) => return Err(refused(&reasons)),
+                Err(reasons) => return Err(refused(job, &reasons)),
             };
             if !planned.stages.is_empty() {
                 if let Succession::IfEmpty(error) = succession {
                     return Err(error);
                 }
                 if let Some(roll) = roll.filter(|roll| !roll.is_over() && !ApplyDoc::is_own(roll)) {
-                    return Err(refused(&[format!(
-                        "a rolling {} is in progress: see kafka-node roll status",
-                        roll.verb
-                    )]));
+                    return Err(refused(
+                        job,
+                        &[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)],
+                    ));
                 }
                 if self.config.phase().is_some() {
                     return Err(exclusion::excluded::<UpgradeDoc>());
@@ -136,7 +145,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 doc.change = Some(Change { flow, fingerprint, throttle, workers, beat, moving, rests: false, parts });
             } else if let Some(last) = doc.change.as_mut().filter(|last| last.flow.state != RollState::Done) {
                 // Nothing is left of it that a later command must not repeat.
-                last.fingerprint.clear();
+                if last.job().is_none() {
+                    last.fingerprint.clear();
+                }
                 if !last.flow.is_over(None) {
                     last.flow.state = Order::Abort.state(&self.by);
                 }
@@ -162,7 +173,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     }
 
     /// The answers of all nodes, except dead ones that leave. `None` if the change is no longer that of `before`.
-    async fn survey(&self, before: &ApplyDoc) -> Result<Option<Vec<NodeReport>>, CommandError> {
+    async fn survey(&self, before: &ApplyDoc, job: Option<&Job>) -> Result<Option<Vec<NodeReport>>, CommandError> {
         let pose = |doc: &ApplyDoc, id: &str| ApplyDoc {
             survey: Some(Survey { id: id.to_owned(), reports: Vec::new() }),
             ..doc.clone()
@@ -176,6 +187,13 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 return Ok(Ok(None));
             }
             let online = self.documents.online().await.map_err(|error| error.to_string())?;
+            let is_old = |it: &&OnlineNode| Version::of(&it.seen.version) < Version::new(&[0, 4]);
+            if let Some(OnlineNode { node, seen, .. }) = online.iter().find(is_old).filter(|_| job.is_some()) {
+                let version = &seen.version;
+                return Ok(Err(format!(
+                    "{node} runs kafka-node {version}, which lacks this job: update its package first"
+                )));
+            }
             let silent = match silent(self.config, reports, &online) {
                 Ok(silent) if silent.is_empty() => return Ok(Ok(Some(sorted(self.config, reports)))),
                 Ok(silent) => silent.join(", "),
@@ -184,9 +202,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             if patience.take_if(|until| self.documents.now() >= *until).is_some() {
                 self.planner.tell(&format!("waiting for the answer of {silent}"));
             }
-            Err(refused(&[format!("kafka-node does not answer on {silent}: {SILENT}")]).to_string())
+            Err(refused(job, &[format!("kafka-node does not answer on {silent}: {SILENT}")]).to_string())
         };
-        question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|reason| refused(&[reason]))
+        question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|reason| refused(job, &[reason]))
     }
 }
 
@@ -218,6 +236,7 @@ fn sorted(config: &Config, reports: &[NodeReport]) -> Vec<NodeReport> {
     reports
 }
 
-pub(super) fn refused(reasons: &[String]) -> CommandError {
-    CommandError::Failed(format!("cannot apply the configuration; nothing was changed:\n  {}", reasons.join("\n  ")))
+pub(super) fn refused(job: Option<&Job>, reasons: &[String]) -> CommandError {
+    let what = job.map_or("apply the configuration".to_owned(), Job::to_string);
+    CommandError::Failed(format!("cannot {what}; nothing was changed:\n  {}", reasons.join("\n  ")))
 }

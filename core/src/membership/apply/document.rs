@@ -5,6 +5,8 @@
 //! - One process at a time works for the cluster. It may write only while `beat` has the value that it wrote last, and
 //!   it writes before each effect that must be undone later.
 //! - The work of an aborted change goes on until the cluster has none of its throttles.
+//! - kafka-node 0.3.0 cannot read the document while a job has work left. It would take the job for a move that is
+//!   complete, and drop it with its next write.
 
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::membership::moves::{Memory, Mode, Moving};
+use crate::membership::placement::Job;
 use crate::membership::report::NodeReport;
 use crate::model::documents::APPLY;
 use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
@@ -38,7 +41,8 @@ pub const EDITED: &str =
     "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
 /// The beginning of the reason of each rolling restart that is a stage.
 pub(super) const ROLL_REASON: &str = "apply, step";
-const TITLE: &str = "change of the configuration";
+/// The format version of a document whose job has work left.
+const WITH_JOB: u64 = 2;
 const WHAT: &str = "the plan of apply";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,13 +125,17 @@ impl Procedure for ApplyDoc {
     type Seen = ChangeSeen;
 
     fn parse(bytes: &[u8]) -> Result<ApplyDoc, ParseError> {
-        let doc: ApplyDoc = if bytes.is_empty() { ApplyDoc::default() } else { json::parse(bytes, WHAT)? };
+        let doc: ApplyDoc =
+            if bytes.is_empty() { ApplyDoc::default() } else { json::parse_up_to(WITH_JOB, bytes, WHAT)? };
         doc.change.iter().try_for_each(|change| check_name(&change.flow.id, "id", WHAT))?;
         Ok(doc)
     }
 
     fn render(&self) -> String {
-        json::render(self)
+        match self.change.as_ref().is_some_and(|change| change.job().is_some() && change.is_active(None)) {
+            true => json::render_as(WITH_JOB, self),
+            false => json::render(self),
+        }
     }
 
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<ChangeSeen> {
@@ -256,6 +264,15 @@ impl ApplyDoc {
 }
 
 impl Change {
+    /// The job, if an operator has requested this change. It is then the only stage.
+    pub fn job(&self) -> Option<&Job> {
+        if let Some(Stage::Move { goal }) = self.flow.stages.first() { goal.job.as_ref() } else { None }
+    }
+
+    fn title(&self) -> &'static str {
+        if self.job().is_some() { "job" } else { "change of the configuration" }
+    }
+
     /// Whether it is not over, or has left something to undo.
     pub fn is_active(&self, roll: Option<&RollDoc>) -> bool {
         !self.flow.is_over(None) || !self.moving.is_clean() || self.flow.is_disobeyed(roll) || self.replaces(roll)
@@ -352,7 +369,7 @@ impl Change {
 
     /// A summary and each stage. `now` is RFC 3339 in UTC and is used to show ages.
     pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
-        let mut lines = self.flow.stage_lines(TITLE, self.detail(), roll, now);
+        let mut lines = self.flow.stage_lines(self.title(), self.detail(), roll, now);
         if self.flow.is_over(roll) && !self.moving.is_clean() {
             let reason = self.flow.obstacle.iter().map(|it| format!(": {}", it.reason)).collect::<String>();
             lines.push(format!("the throttles of its moves have not been removed yet{reason}"));
@@ -378,6 +395,9 @@ impl Change {
 
     pub fn progress(&self, roll: Option<&RollDoc>, online: Option<&[OnlineNode]>, now: &str) -> WorkProgress {
         let usual = (State::Running, self.detail().unwrap_or_default());
-        WorkProgress { title: TITLE.to_owned(), ..WorkProgress::of_workflow(&self.flow, usual, roll, online, now) }
+        WorkProgress {
+            title: self.title().to_owned(),
+            ..WorkProgress::of_workflow(&self.flow, usual, roll, online, now)
+        }
     }
 }

@@ -6,6 +6,7 @@ pub mod begin;
 pub mod document;
 mod entries;
 pub mod irreversible;
+mod job;
 pub mod planning;
 pub mod seen;
 mod server_changes;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use crate::config::{Config, Node};
 use crate::membership::moves::Transfer;
-use crate::membership::placement::{self, Goal, Layout, Move};
+use crate::membership::placement::{self, Goal, Job, Layout, Move, Placement};
 use crate::membership::report::NodeReport;
 use crate::membership::servers::restarts_together;
 use crate::model::controllers::QuorumSeen;
@@ -19,12 +19,13 @@ use crate::plan::diff::BOOTSTRAP;
 
 use super::document::ApplyDoc;
 use super::entries::{self, doubtful_id, strangers, unknown_entry};
-use super::irreversible;
 use super::seen::Seen;
 use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
+use super::{irreversible, job};
 
 const DEFAULT_THROTTLE: u64 = 50 * MIB;
+const CANCELLING: &str = "the moves of the aborted change are still being cancelled: see kafka-node apply status";
 
 /// What the operator has asked for, apart from the files.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,8 @@ pub struct Request {
     pub fill: Vec<BrokerId>,
     /// In bytes a second, for each broker.
     pub throttle: Option<u64>,
+    /// It is planned in place of a change, and only if the files need none.
+    pub job: Option<Job>,
 }
 
 impl Request {
@@ -82,6 +85,9 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
     }
     if planner.refusals.is_empty() {
         planner.unlisted_voters();
+    }
+    if let Some(job) = request.job.as_ref().filter(|_| planner.refusals.is_empty()) {
+        planner.job(job).map_err(|reason| vec![reason])?;
     }
     if planner.refusals.is_empty() { Ok(planner.planned) } else { Err(planner.refusals) }
 }
@@ -506,52 +512,22 @@ impl<'a> Planner<'a> {
         let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.contains(&node.broker));
         let has_drain = self.config.nodes_with(Role::Kafka).any(drains);
         let batch = self.known.doc.change.as_ref().map_or(&[][..], |last| &last.moving.batch);
-        // No abort can end such a move while its broker is dead, so the new change has to drop it.
-        let is_lost = |it: &Transfer| matches!(it, Transfer::Directory { broker, .. } if goal.drain.contains(broker));
         // A node that has booted with a file without a broker takes that one for down, until a new change reloads it.
         let is_overlooked =
             self.config.nodes_with(Role::Kafka).any(|node| holders.contains(&node.broker) && self.is_unknown(node));
         let layout = match layout {
             _ if !has_drain && goal.fill.is_empty() && goal.directories.is_empty() => return,
             // The layout still has their old and new replicas, and they may wait for a broker that now leaves.
-            _ if !batch.is_empty() && !batch.iter().any(is_lost) && !is_overlooked => {
-                let refusal = "the moves of the aborted change are still being cancelled: see kafka-node apply status";
-                return self.refusals.push(refusal.to_owned());
+            _ if !batch.is_empty() && !batch.iter().any(|it| is_lost(it, &goal)) && !is_overlooked => {
+                return self.refusals.push(CANCELLING.to_owned());
             }
             Ok(layout) => layout,
             Err(error) => return self.refusals.push(format!("cannot plan the moves of replicas: {error}")),
         };
-        for node in self.config.nodes_with(Role::Kafka) {
-            let (name, is_up) = (&node.name, layout.brokers.get(&node.broker).is_some_and(|broker| broker.is_up));
-            self.refusals.extend(match node.leaves {
-                true if is_up && self.report(node).is_none() => Some(format!(
-                    "the broker of {name} runs, but its kafka-node does not answer: start kafka-node there"
-                )),
-                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there; if its role is new, run there: systemctl reload kafka-node")),
-                _ => None,
-            });
-        }
-        let placement = placement::plan(layout, &goal);
-        self.refusals.extend(placement.unplaced);
-        // Kafka completes a move only when all its replicas are in sync, also those that stay.
-        let kept = placement.moves.iter().flat_map(|it| if let Move::Replicas { to, .. } = it { &to[..] } else { &[] });
-        for stranger in strangers(self.config, kept.copied()) {
-            self.refusals.push(unknown_entry(&format!("the moves would wait for the broker {stranger}")));
-        }
+        let placement = self.place(layout, &goal);
         if placement.moves.is_empty() {
             return;
         }
-        // The mover takes up a copy that serves the goal. Kafka may have given it up, and then it never ends.
-        let foreign = self.known.running.iter().find(|it| !it.empties_directory(&goal) && !is_lost(it));
-        self.refusals.extend(foreign.map(|it| match it {
-            Transfer::Replicas { of: (topic, index), .. } => {
-                format!("partitions are being reassigned, such as {topic}-{index}: wait until that has ended")
-            }
-            Transfer::Directory { of: (topic, index), broker, from, to } => format!(
-                "partitions are being reassigned: broker {broker} copies {topic}-{index} from {from} to {to}; wait until \
-                 that has ended, or cancel it with kafka-reassign-partitions.sh by moving the replica to {from}"
-            ),
-        }));
         let name = |broker: &BrokerId| {
             let node = self.config.nodes_with(Role::Kafka).find(|node| node.broker == *broker);
             node.map_or_else(|| broker.to_string(), |node| node.name.to_string())
@@ -568,6 +544,66 @@ impl<'a> Planner<'a> {
         let count = placement.moves.iter().map(index).collect::<BTreeSet<_>>().len();
         let causes = causes.collect::<Vec<_>>().join(", ");
         self.add(Stage::Move { goal }, format!("{causes}; partitions: {count}, to copy: {}", size(placement.bytes)));
+    }
+
+    /// Plans the moves, and refuses what they would wait for.
+    fn place(&mut self, layout: &Layout, goal: &Goal) -> Placement {
+        for node in self.config.nodes_with(Role::Kafka) {
+            let (name, is_up) = (&node.name, layout.brokers.get(&node.broker).is_some_and(|broker| broker.is_up));
+            self.refusals.extend(match node.leaves {
+                true if is_up && self.report(node).is_none() => Some(format!(
+                    "the broker of {name} runs, but its kafka-node does not answer: start kafka-node there"
+                )),
+                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there; if its role is new, run there: systemctl reload kafka-node")),
+                _ => None,
+            });
+        }
+        let placement = placement::plan(layout, goal);
+        self.refusals.extend(placement.unplaced.iter().cloned());
+        // Kafka completes a move only when all its replicas are in sync, also those that stay.
+        let kept = placement.moves.iter().flat_map(|it| if let Move::Replicas { to, .. } = it { &to[..] } else { &[] });
+        for stranger in strangers(self.config, kept.copied()) {
+            self.refusals.push(unknown_entry(&format!("the moves would wait for the broker {stranger}")));
+        }
+        if placement.moves.is_empty() && goal.job.is_none() {
+            return placement;
+        }
+        // The mover takes up a copy that serves the goal. Kafka may have given it up, and then it never ends.
+        let foreign = self.known.running.iter().find(|it| !it.empties_directory(goal) && !is_lost(it, goal));
+        self.refusals.extend(foreign.map(|it| match it {
+            Transfer::Replicas { of: (topic, index), .. } => {
+                format!("partitions are being reassigned, such as {topic}-{index}: wait until that has ended")
+            }
+            Transfer::Directory { of: (topic, index), broker, from, to } => format!(
+                "partitions are being reassigned: broker {broker} copies {topic}-{index} from {from} to {to}; wait until \
+                 that has ended, or cancel it with kafka-reassign-partitions.sh by moving the replica to {from}"
+            ),
+        }));
+        placement
+    }
+
+    /// A job replaces the last change, so nothing may be left of that: `apply --yes` would repeat an aborted one.
+    fn job(&mut self, job: &Job) -> Result<(), String> {
+        let known = self.known;
+        if let Some((stage, _)) = self.planned.stages.first() {
+            return Err(format!(
+                "the configuration is not applied yet ({stage}): run kafka-node apply, or undo the edit"
+            ));
+        } else if known.doc.change.as_ref().is_some_and(|last| last.moving.has_batch()) {
+            return Err(CANCELLING.to_owned());
+        }
+        let layout = known.layout.as_ref().map_err(|error| format!("cannot plan the moves of replicas: {error}"))?;
+        let Planned { notes, left_empty, .. } = &mut self.planned;
+        notes.clear();
+        let goal = job::goal(job, self.config, layout, left_empty, notes)?;
+        // The brokers that run can be even while another one is down.
+        let placement = self.place(layout, goal.as_ref().unwrap_or(&Goal::default()));
+        if let Some(goal) = goal.filter(|_| self.refusals.is_empty()) {
+            job::check_min_insync(known, layout, &placement, &mut self.planned.notes)?;
+            let reason = job::summary(&goal, layout, &placement);
+            self.planned.stages.extend(reason.map(|reason| (Stage::Move { goal }, reason)));
+        }
+        Ok(())
     }
 
     /// Restarts the JVMs that differ, except the ZooKeeper servers of the nodes that have `restarted` them.
@@ -596,6 +632,11 @@ impl<'a> Planner<'a> {
             self.add(Stage::Restart { jvms, first: None, drains: Vec::new() }, reasons.join("\n"));
         }
     }
+}
+
+/// No abort can end such a move while its broker is dead, so the new change has to drop it.
+fn is_lost(transfer: &Transfer, goal: &Goal) -> bool {
+    matches!(transfer, Transfer::Directory { broker, .. } if goal.drain.contains(broker))
 }
 
 fn names(nodes: &[&Node]) -> Vec<String> {

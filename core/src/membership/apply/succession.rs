@@ -1,7 +1,8 @@
 //! Decides what a new `kafka-node apply` may do about the last change. Automation runs the command again and again, so
-//! it must neither undo an operator's order nor repeat a failure.
+//! it must neither undo an operator's order nor repeat a failure, and it leaves a job alone.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::membership::placement::Job;
 use crate::workflow::{CommandError, LongWork};
 
 use super::begin::refused;
@@ -14,6 +15,8 @@ pub enum Succession {
     Plans,
     /// The last change is that to these files: watch it.
     Joins,
+    /// It is a job, and these files were applied before it began: do nothing.
+    Yields,
     /// It has failed with this fingerprint, which hides secrets: replace it only if a node's files have changed.
     IfCorrected,
     /// It was aborted: fail like this, unless nothing is left to do.
@@ -21,28 +24,41 @@ pub enum Succession {
     Refused(CommandError),
 }
 
-/// `retries`: a person wants to repeat a change that has failed or was aborted.
-pub fn succession(doc: &ApplyDoc, roll: Option<&RollDoc>, fingerprint: &str, retries: bool) -> Succession {
+/// `job` is what the command requests, if anything. `retries`: a person wants to repeat a change that has failed or was aborted.
+pub fn succession(
+    doc: &ApplyDoc,
+    roll: Option<&RollDoc>,
+    fingerprint: &str,
+    job: Option<&Job>,
+    retries: bool,
+) -> Succession {
     let Some(last) = &doc.change else { return Succession::Plans };
-    let is_same = last.fingerprint == fingerprint;
+    let is_same = last.fingerprint == fingerprint && last.job() == job;
+    let yields = last.fingerprint == fingerprint && last.job().is_some() && job.is_none();
     let restarts = matches!(last.flow.stage(), Some(Stage::Restart { first: None, .. }));
     match last.flow.current_state(roll) {
         // Work that is still tentative was withdrawn by kafka-node.
         RollState::Aborted { by } if is_same && !retries && !last.flow.is_tentative => {
-            Succession::IfEmpty(refused(&[format!(
-                "{by} has aborted the change to this configuration: undo the edit, or run kafka-node apply --retry"
-            )]))
+            let what = match job {
+                Some(_) => "this job: to run it again, add --retry",
+                None => "the change to this configuration: undo the edit, or run kafka-node apply --retry",
+            };
+            Succession::IfEmpty(refused(job, &[format!("{by} has aborted {what}")]))
         }
         RollState::Done | RollState::Aborted { .. } => Succession::Plans,
+        RollState::Running | RollState::Paused { .. } if yields => Succession::Yields,
+        RollState::Stopped { .. } if yields && !retries => Succession::Yields,
         RollState::Stopped { reason, .. } if is_same && !retries && !reason.starts_with(OUTDATED) => {
             Succession::IfCorrected
         }
         RollState::Stopped { .. } => Succession::Plans,
         RollState::Running | RollState::Paused { .. } if is_same => Succession::Joins,
         // With these files it would stop at its next node, and the present node may need them to return.
-        RollState::Running if restarts && last.flow.roll_in_progress(roll).is_some() => Succession::Plans,
+        RollState::Running if job.is_none() && restarts && last.flow.roll_in_progress(roll).is_some() => {
+            Succession::Plans
+        }
         RollState::Running | RollState::Paused { .. } => {
-            Succession::Refused(refused(&[ApplyDoc::IN_PROGRESS.to_owned()]))
+            Succession::Refused(refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]))
         }
     }
 }

@@ -126,7 +126,7 @@ fn slowed_topics<'a>(all: &[Transfer], observed: &'a Observed, values: &Values, 
     topics
 }
 
-fn named(topics: BTreeSet<&str>) -> String {
+pub(crate) fn named(topics: BTreeSet<&str>) -> String {
     let more = topics.len().saturating_sub(NAMED);
     let names = Vec::from_iter(topics.into_iter().take(NAMED)).join(", ");
     if more > 0 { format!("{names} and {more} more") } else { names }

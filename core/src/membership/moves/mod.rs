@@ -18,6 +18,7 @@ mod state;
 
 pub use batch::{Transfer, running};
 pub use decision::{Decision, Effect, Mode, decide};
+pub(crate) use feasibility::named;
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
 pub use pace::{Pace, Scope};
 pub use progress::Meter;
