@@ -1,7 +1,7 @@
 //! `kafka-node apply` adds and removes brokers, controllers of a dynamic quorum and log directories, while workers
 //! crash or stall between any two effects, replies are lost, machines go down, and topics are created. An operator
 //! mistypes values and entries, edits again in the middle, pauses, resumes and aborts; automation runs `apply --yes`,
-//! and a colleague starts upgrades.
+//! and a colleague starts upgrades. In `jobs` the operator also raises the replication factor, or evens out the brokers.
 //!
 //! Commands and workers are the real ones, from the question to the last effect: each is a `process` that the `schedule`
 //! polls. Only `site` is a model, and `invariants/apply.rs` has the sentences that must hold.
@@ -32,6 +32,7 @@ use kafka_node_core::membership::apply::planning::plan;
 use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::apply::tasks::{Action, Task, of_duty};
 use kafka_node_core::membership::moves::{Effect, decide};
+use kafka_node_core::membership::placement::Job;
 use kafka_node_core::membership::voters::step::next_request;
 use kafka_node_core::supervisor::may_go_back;
 
@@ -55,13 +56,14 @@ const REAL: Decisions = Decisions {
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 300;
 
-fn expect_all_hold(seeds: impl IntoIterator<Item = u64>) -> Counts {
+fn expect_all_hold(seeds: impl IntoIterator<Item = u64>, job: Option<&Job>) -> Counts {
     let mut all = Counts::new();
     for seed in seeds {
-        match Schedule::new(World::new(seed, REAL)).run() {
+        match Schedule::new(World::new(seed, REAL)).run(job.cloned()) {
             Ok(counts) => counts.into_iter().for_each(|(event, count)| *all.entry(event).or_default() += count),
             Err(Broken { invariant, seen }) => panic!(
-                "seed {seed} broke `{invariant}`\n{seen}\nreplay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::schedules -- --nocapture"
+                "seed {seed} broke `{invariant}`\n{seen}\nreplay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::{} -- --nocapture",
+                if job.is_some() { "jobs" } else { "schedules" }
             ),
         }
     }
@@ -70,34 +72,49 @@ fn expect_all_hold(seeds: impl IntoIterator<Item = u64>) -> Counts {
 
 /// `first` is the seed that caught the flaw last time, which saves the search.
 fn expect_caught(flawed: Decisions, first: u64, invariant: &str) {
-    let breaks = |seed: &u64| Schedule::new(World::new(*seed, flawed)).run().is_err_and(|it| it.invariant == invariant);
+    let breaks =
+        |seed: &u64| Schedule::new(World::new(*seed, flawed)).run(None).is_err_and(|it| it.invariant == invariant);
     let seed = (first..first + SEEDS).find(breaks);
     println!("seed {} breaks {invariant}", seed.unwrap_or_else(|| panic!("`{invariant}` held in {SEEDS} schedules")));
 }
 
-#[test]
-fn schedules() {
+/// Runs the schedules, and expects each of the `events` in a twentieth of them.
+fn run_schedules(number: u64, job: Option<&Job>, events: &[&str]) {
     if let Some(seed) = from_environment("KAFKA_NODE_SIM_APPLY_SEED") {
         let mut world = World::new(seed, REAL);
         world.is_traced = true;
-        Schedule::new(world).run().unwrap();
+        Schedule::new(world).run(job.cloned()).unwrap();
         return;
     }
-    let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(1000));
-    let counts = expect_all_hold(from_environment("KAFKA_NODE_SIM_FIRST").map_or(0..number, |at| at..at + number));
+    let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(number));
+    let counts = expect_all_hold(from_environment("KAFKA_NODE_SIM_FIRST").map_or(0..number, |at| at..at + number), job);
     println!("sim: {number} schedules of apply: {counts:?}");
-    let edits = ["wrong value", "wrong entry", "second edit", "failed step"];
-    for event in edits.into_iter().chain([
-        "reassignment",
-        "directory move",
-        "change of the voters",
-        "removal",
-        "takeover",
-        "pause",
-        "abort",
-    ]) {
+    for event in events {
         assert!(counts.get(event).map_or(0, |count| *count) >= number / 20, "hardly any {event}");
     }
+}
+
+#[test]
+fn schedules() {
+    let edits = ["wrong value", "wrong entry", "second edit", "failed step"];
+    let work = ["reassignment", "directory move", "change of the voters", "removal", "takeover", "pause", "abort"];
+    run_schedules(1000, None, &[&edits[..], &work].concat());
+}
+
+#[test]
+fn jobs() {
+    for job in [Job::Raise { factor: 3, topics: Vec::new() }, Job::Balance] {
+        run_schedules(200, Some(&job), &["job", "power cut in a job", "abort in a job"]);
+    }
+}
+
+#[test]
+fn a_job_is_refused_while_a_node_is_too_old_for_it() {
+    let refusal = Schedule::new(World::new(0, REAL)).ask_for_a_job("0.3.0").unwrap();
+    assert!(
+        refusal.starts_with("cannot even out the brokers") && refusal.contains("runs kafka-node 0.3.0"),
+        "{refusal}"
+    );
 }
 
 #[test]

@@ -64,6 +64,8 @@ pub struct Cluster {
     pub settings: Values,
     pub voters: BTreeSet<usize>,
     pub can_cordon: bool,
+    /// The replication factor that the operator has requested, or 0.
+    pub raised_to: usize,
 }
 
 impl Cluster {
@@ -264,7 +266,7 @@ impl Cluster {
         let from = partition.replicas.clone();
         partition.replicas = to.iter().chain(from.iter().filter(|it| !to.contains(it))).copied().collect();
         directories.into_iter().for_each(|(broker, path)| _ = logs.entry(broker).or_insert(path));
-        *reassignment = (partition.replicas.len() > to.len()).then_some((from, to));
+        *reassignment = to.iter().any(|it| !from.contains(it)).then_some((from, to));
         Ok(())
     }
 
@@ -303,7 +305,7 @@ impl Cluster {
             let now = (replicas.iter().collect::<BTreeSet<_>>().len(), self.racks(replicas));
             hold!(no_partition_loses_a_replica_or_a_rack(&it.partition, now, it.at_start));
             if it.reassignment.is_none() {
-                hold!(no_partition_keeps_a_further_replica(&it.partition, it.at_start.0));
+                hold!(no_partition_keeps_a_further_replica(&it.partition, it.at_start.0.max(self.raised_to)));
             }
             let held = it.partition.in_sync.iter().filter_map(|broker| it.records.get(broker)).max();
             hold!(no_acknowledged_record_is_lost(&it.partition, it.acknowledged, held.copied().unwrap_or_default()));

@@ -1,4 +1,5 @@
-//! The operator, who runs `kafka-node apply` until it has nothing to do, and pauses or aborts it at random; automation,
+//! The operator, who runs `kafka-node apply` until it has nothing to do, and pauses or aborts it at random, and does
+//! the same with a job if the schedule has one; automation,
 //! which runs `apply --yes` on any nodes at any time; and a colleague, who starts upgrades.
 //!
 //! After the last fault the operator aborts a change only where its status says that it cannot continue: a new machine
@@ -13,6 +14,7 @@ use kafka_node_core::membership::apply::begin::{Command, Comparison, Start};
 use kafka_node_core::membership::apply::document::{ApplyDoc, Change};
 use kafka_node_core::membership::apply::planning::Request;
 use kafka_node_core::membership::apply::stage::Stage;
+use kafka_node_core::membership::placement::Job;
 use kafka_node_core::model::{Release, Rng};
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node_core::workflow::{CommandError, Documents, exclusion};
@@ -22,7 +24,7 @@ use crate::schedule::pick;
 
 use super::cluster::{THROTTLES, controller_id};
 use super::process::{Kind, Link, Process};
-use super::world::{World, name};
+use super::world::{FAULTS, World, name};
 
 const BY: &str = "root on node1";
 /// The pause after a refusal.
@@ -32,6 +34,9 @@ pub struct Operator {
     /// The last plan was empty, and nothing has happened since.
     pub is_content: bool,
     request: Request,
+    job: Option<Job>,
+    /// The files were applied at the last look, so the command is the job.
+    runs_job: bool,
     /// The operator's own command. Its result says that there was nothing to do.
     command: Option<Process<bool>>,
     others: Vec<Process<bool>>,
@@ -41,9 +46,18 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub fn new(rng: &mut Rng) -> Operator {
+    pub fn new(rng: &mut Rng, job: Option<Job>) -> Operator {
         let request = Request { leave_empty: rng.chance(10), ..Request::default() };
-        Operator { is_content: false, request, command: None, others: Vec::new(), acts_at: 0, plans: None }
+        Operator {
+            is_content: false,
+            request,
+            job,
+            runs_job: false,
+            command: None,
+            others: Vec::new(),
+            acts_at: 0,
+            plans: None,
+        }
     }
 
     pub fn act(&mut self, shared: &Rc<RefCell<World>>) -> Result<(), Broken> {
@@ -52,7 +66,16 @@ impl Operator {
         if let Some(command) = &mut self.command {
             let Some(result) = command.run()? else { return Ok(()) };
             let mut world = shared.borrow_mut();
+            let is_last = self.runs_job || self.job.is_none();
+            self.runs_job = !is_last && result == Ok(true);
+            if self.runs_job && !world.counts.contains_key("faults for the job") {
+                world.note("faults for the job", |_| String::new());
+                world.last_fault = world.now + FAULTS / 2;
+            }
             self.is_content = result == Ok(true)
+                && is_last
+                // Until then a new topic or a replica that catches up can leave more for the job.
+                && (self.job.is_none() || self.acts_at >= world.last_fault + FAULTS / 3)
                 && self.others.is_empty()
                 && !world.has_returning_node()
                 && world.differences().is_empty();
@@ -67,9 +90,11 @@ impl Operator {
         let change = world.doc.change.as_ref().filter(|change| !change.flow.is_over(roll.as_ref()));
         let standing = change.map(|it| (it.flow.current_state(roll.as_ref()).clone(), is_stuck(&world, it)));
         let is_outdated = change.is_some_and(|change| change.fingerprint != world.config.fingerprint);
+        // The moves of a job take only seconds here.
+        let aborts = if world.is_moving_for_job() { 120 } else { 8 };
         let order = match standing {
             None | Some((RollState::Stopped { .. }, _)) => None,
-            Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(8) => Some(Order::Abort),
+            Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(aborts) => Some(Order::Abort),
             Some((RollState::Paused { .. }, _)) => Some(Order::Resume { agrees: false }),
             Some(_) if is_outdated => None,
             Some(_) if world.fault(12) => Some(Order::Pause),
@@ -79,9 +104,11 @@ impl Operator {
             world.mark_as_leaving(node);
         }
         drop(world);
+        self.runs_job &= order.is_none();
+        let job = self.job.clone().filter(|_| self.runs_job);
         self.command = Some(match order {
             Some(order) => Process::new(shared, node, Kind::Command, async move |link| give(link, order).await),
-            None => apply(shared, node, Kind::Command, &self.request),
+            None => apply(shared, node, Kind::Command, &Request { job, ..self.request.clone() }),
         });
         Ok(())
     }
@@ -126,7 +153,10 @@ pub fn apply(world: &Rc<RefCell<World>>, node: usize, kind: Kind, request: &Requ
                 return Ok(false);
             };
             match command.start(&planned, &before, THROTTLES[0]).await? {
-                Start::Started(id) => link.world.borrow_mut().note("change", |_| format!("{id} by {}", name(node))),
+                Start::Started(id) => {
+                    let event = if request.job.is_some() { "job" } else { "change" };
+                    link.world.borrow_mut().note(event, |_| format!("{id} by {}", name(node)));
+                }
                 Start::NothingToDo => return Ok(true),
                 Start::Overtaken => continue,
             }
@@ -145,6 +175,9 @@ async fn give(link: Link, order: Order) -> Result<bool, String> {
             Order::Abort => ("abort", None),
         };
         world.note(event, |_| String::new());
+        if order == Order::Abort && world.is_moving_for_job() {
+            world.note("abort in a job", |_| String::new());
+        }
         (world.config.clone(), throttle)
     };
     let command = Command { config: &config, documents: &link, planner: &link, by: BY.to_owned() };

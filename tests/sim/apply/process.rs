@@ -156,6 +156,7 @@ impl Link {
         let Some(before) = &before.change else { return Ok(()) };
         if self.kind == Kind::Automation && !before.flow.is_tentative {
             hold!(automation_undoes_no_pause_and_no_abort(before, after));
+            hold!(automation_leaves_a_job_alone(before, after));
         }
         if before.flow.id == after.flow.id && before.workers[0] != after.workers[0] {
             world.note("takeover", |_| name(self.node).to_string());
@@ -205,7 +206,9 @@ impl Documents for Link {
         let presence = presence::parse(Default::default(), line, Duration::ZERO).expect("a presence");
         let online = |world: &mut World| {
             let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);
-            Ok(up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect())
+            let mut online: Vec<_> = up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect();
+            online.last_mut().into_iter().for_each(|last| last.seen.version = world.release.to_owned());
+            Ok(online)
         };
         self.request(online).await.map_err(DocumentError::Failed)
     }

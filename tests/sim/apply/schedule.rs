@@ -7,6 +7,7 @@ use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::membership::apply::document::ApplyDoc;
 use kafka_node_core::membership::apply::planning::Request;
 use kafka_node_core::membership::apply::worker::ApplyWorker;
+use kafka_node_core::membership::placement::Job;
 use kafka_node_core::model::{WorkKind, WorkTask};
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
@@ -17,7 +18,7 @@ use crate::invariants::{Broken, hold};
 
 use super::operator::{Operator, apply};
 use super::process::{Kind, Link, Process};
-use super::world::{Counts, END, World, name};
+use super::world::{Counts, FAULTS, RECOVERY, World, name};
 
 pub struct Schedule {
     world: Rc<RefCell<World>>,
@@ -37,8 +38,11 @@ impl Schedule {
         Schedule { world: Rc::new(RefCell::new(world)), supervisors }
     }
 
-    pub fn run(mut self) -> Result<Counts, Broken> {
-        let mut operator = Operator::new(&mut self.world.borrow_mut().rng);
+    /// The operator requests the `job` whenever the files are applied, until it has nothing to do.
+    pub fn run(mut self, job: Option<Job>) -> Result<Counts, Broken> {
+        let mut operator = Operator::new(&mut self.world.borrow_mut().rng, job.clone());
+        let factor = if let Some(Job::Raise { factor, .. }) = job { factor } else { 0 };
+        self.world.borrow_mut().cluster.raised_to = factor;
         let settings = self.world.borrow().cluster.settings.clone();
         self.world.borrow_mut().note("files", |world| format!("{} old nodes, {:?}", world.old, world.files));
         while !(operator.is_content && self.is_quiet()) {
@@ -48,7 +52,30 @@ impl Schedule {
         let world = self.world.borrow();
         hold!(only_the_settings_of_the_operator_are_left(&world.cluster.settings, &settings));
         hold!(the_cluster_follows_the_files_after_the_last_fault(&world.differences()));
+        let partitions = || world.cluster.partitions.iter().map(|it| &it.partition);
+        let replicas: Vec<usize> = partitions().map(|it| it.replicas.len()).collect();
+        hold!(a_job_reaches_its_goal(&replicas, replicas.iter().all(|count| *count >= factor)));
+        for it in partitions().filter(|_| job == Some(Job::Balance) && world.doc.left_empty.is_empty()) {
+            let led = |id| partitions().filter(|other| other.leader == Some(id)).count();
+            let leaders: Vec<usize> = it.replicas.iter().copied().map(led).collect();
+            let is_even = it.leader == Some(it.replicas[0]) && leaders.iter().all(|count| leaders[0] <= count + 1);
+            hold!(a_job_reaches_its_goal(&leaders, is_even));
+        }
         Ok(world.counts.clone())
+    }
+
+    /// The refusal of a job while one node runs this `release`.
+    pub fn ask_for_a_job(mut self, release: &'static str) -> Result<String, Broken> {
+        self.world.borrow_mut().calm_down();
+        self.world.borrow_mut().release = release;
+        let mut command =
+            apply(&self.world, 0, Kind::Command, &Request { job: Some(Job::Balance), ..Request::default() });
+        loop {
+            if let Some(result) = command.run()? {
+                return Ok(result.expect_err("a refusal"));
+            }
+            self.tick()?;
+        }
     }
 
     /// Runs `apply --yes` on all nodes within some seconds, without any fault. Returns the number of the changes, and
@@ -77,7 +104,7 @@ impl Schedule {
     /// Starts a command every minute while a node is dead. Returns the error of the first one.
     pub fn ask_a_dead_node(mut self) -> Result<String, Broken> {
         self.world.borrow_mut().calm_down();
-        self.world.borrow_mut().switch_off(1, END);
+        self.world.borrow_mut().switch_off(1, FAULTS + RECOVERY);
         let mut commands = Vec::new();
         loop {
             if self.world.borrow().now.is_multiple_of(60) {
@@ -100,7 +127,7 @@ impl Schedule {
     fn tick(&mut self) -> Result<(), Broken> {
         let mut world = self.world.borrow_mut();
         world.tick()?;
-        if world.now == END {
+        if world.now == world.last_fault + RECOVERY {
             let lines = world.doc.change.iter().flat_map(|change| change.lines(world.roll.as_ref(), ""));
             let lines: Vec<String> = lines.chain([format!("last obstacle: {}", world.obstacle)]).collect();
             hold!(the_cluster_follows_the_files_after_the_last_fault(&lines));

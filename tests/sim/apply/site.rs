@@ -184,6 +184,7 @@ impl World {
         self.note("plan", |_| format!("{stages:?}"));
         let is_done = |last: &Change| last.flow.state == RollState::Done && last.fingerprint == self.config.fingerprint;
         if is_current
+            && request.job.is_none()
             && known.doc == self.doc
             && known.doc.change.as_ref().is_some_and(is_done)
             && !self.expects_stages()

@@ -28,8 +28,9 @@ use crate::schedule::{between, pick};
 use super::cluster::{Cluster, KEPT, SECOND, Servers, controller_id, node_of};
 use super::files::{Entry, Files, Mistake, PROPERTY, Value};
 
-pub const LAST_FAULT: u64 = 600;
-pub const END: u64 = LAST_FAULT + 1800;
+/// For how long faults happen, and how long the cluster may take after the last one.
+pub const FAULTS: u64 = 600;
+pub const RECOVERY: u64 = 1800;
 /// The first nodes keep their brokers, one in each rack, so that every edit can be applied.
 const RACKS: [&str; 3] = ["a", "b", "c"];
 
@@ -78,6 +79,9 @@ pub struct World {
     pub decisions: Decisions,
     pub rng: Rng,
     pub now: u64,
+    pub last_fault: u64,
+    /// The release of kafka-node on the last node.
+    pub release: &'static str,
     pub cluster: Cluster,
     pub machines: Vec<Machine>,
     pub files: Files,
@@ -162,6 +166,8 @@ impl World {
             severity: pick(&mut rng, &[0, 1, 1, 2, 2, 3]),
             rng,
             now: 0,
+            last_fault: FAULTS,
+            release: "0.4.0",
             voters: cluster.voters.clone(),
             cluster,
             machines,
@@ -210,6 +216,10 @@ impl World {
         !is_active && self.machines.iter().zip(&self.cluster.nodes).all(rests)
     }
 
+    pub fn is_moving_for_job(&self) -> bool {
+        self.cluster.is_moving() && self.doc.change.as_ref().is_some_and(|change| change.job().is_some())
+    }
+
     pub fn differences(&self) -> Vec<String> {
         let mut found: Vec<String> = self.cluster.is_moving().then(|| "a move runs".to_owned()).into_iter().collect();
         for (node, (entry, servers)) in self.files.entries.iter().zip(&self.cluster.nodes).enumerate() {
@@ -255,14 +265,18 @@ impl World {
 
     /// Whether a fault happens now that has this mean frequency.
     pub fn fault(&mut self, per_mille: u64) -> bool {
-        self.now < LAST_FAULT && self.rng.below(2000) < per_mille * self.severity
+        self.now < self.last_fault && self.rng.below(2000) < per_mille * self.severity
     }
 
     fn add_faults(&mut self) {
         let count = self.machines.len();
-        let (node, is_power_cut) = (self.rng.below(count as u64) as usize, self.fault(2));
+        let (node, is_power_cut) =
+            (self.rng.below(count as u64) as usize, self.fault(if self.is_moving_for_job() { 20 } else { 2 }));
         if is_power_cut || self.fault(15) {
             self.note(if is_power_cut { "power cut" } else { "machine down" }, |_| name(node).to_string());
+            if is_power_cut && self.is_moving_for_job() {
+                self.note("power cut in a job", |_| String::new());
+            }
             for node in if is_power_cut { 0..count } else { node..node + 1 } {
                 let seconds = between(&mut self.rng, 5, 100);
                 self.switch_off(node, seconds);
@@ -272,7 +286,7 @@ impl World {
         let state = self.roll.as_ref().map(|roll| &roll.state);
         let is_noticed = self.files.value != Value::FailsAtStart || matches!(state, Some(RollState::Stopped { .. }));
         let per_mille = if state == Some(&RollState::Running) { 40 } else { 3 };
-        if self.files.are_wrong() && (self.now >= LAST_FAULT || (is_noticed && self.rng.below(100) == 0)) {
+        if self.files.are_wrong() && (self.now >= self.last_fault || (is_noticed && self.rng.below(100) == 0)) {
             let value =
                 if let Value::Good(_) = self.files.value { self.files.value } else { Value::Good(self.now % 2) };
             self.edit("correction", |files| (files.value, files.mistake) = (value, None));

@@ -66,10 +66,23 @@ pub fn automation_undoes_no_pause_and_no_abort(before: &Change, after: &Change) 
     let is_kept = after.flow.id == before.flow.id && after.flow.state == before.flow.state;
     let holds = match before.flow.state {
         RollState::Paused { .. } => is_kept,
+        // Automation requests no job, so it cannot repeat one.
+        RollState::Aborted { .. } if before.job().is_some() => true,
         RollState::Aborted { .. } => is_kept || before.flow.is_tentative || before.fingerprint != after.fingerprint,
         RollState::Running | RollState::Stopped { .. } | RollState::Done => true,
     };
     require(holds, || format!("{:?} became {:?}", before.flow, after.flow))
+}
+
+/// `before` and `after` a write of `apply --yes`.
+pub fn automation_leaves_a_job_alone(before: &Change, after: &Change) -> Verdict {
+    let runs = before.job().is_some() && before.flow.state == RollState::Running;
+    require(!runs || before == after, || format!("{before:?} became {after:?}"))
+}
+
+/// `measure`: the replicas of each partition after a raise, or the leaders of their brokers after a balance.
+pub fn a_job_reaches_its_goal(measure: &[usize], is_reached: bool) -> Verdict {
+    require(is_reached, || format!("{measure:?}"))
 }
 
 /// `held`: the most records that an in-sync replica has.
