@@ -7,6 +7,7 @@ mod edits;
 mod ensemble;
 mod entries;
 mod faults;
+mod jobs;
 mod loopback;
 mod migration;
 mod refused;

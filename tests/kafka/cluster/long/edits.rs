@@ -19,7 +19,7 @@ const NODES: [usize; 2] = [1, 2];
 const PARTITIONS: i32 = 4;
 const LIMIT: Duration = Duration::from_secs(20);
 
-fn bed(net: &str, java: &str) -> Bed {
+pub fn bed(net: &str, java: &str) -> Bed {
     let bed = Bed::in_memory(
         net,
         2,
@@ -37,7 +37,17 @@ fn edit(bed: &Bed, name: &str, text: &str) {
     fs::write(bed.config().with_file_name(format!("conf.d/{name}.toml")), text).expect("a drop-in");
 }
 
-fn start_all(bed: &mut Bed) {
+pub fn use_kraft(bed: &Bed) {
+    let home = provided("KAFKA_NODE_TEST_KAFKA_4_HOME");
+    let controller = format!("[controller]\ndata_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");
+    edit(
+        bed,
+        "kraft",
+        &format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = '{home}'\nheap = '384m'\n{controller}"),
+    );
+}
+
+pub fn start_all(bed: &mut Bed) {
     NODES.iter().for_each(|n| bed.start(*n));
     NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
 }
@@ -78,7 +88,7 @@ fn is_copying(directory: PathBuf) -> bool {
     fs::read_dir(directory).expect("a directory").flatten().any(|it| it.path().to_string_lossy().ends_with("-future"))
 }
 
-fn cut_power(bed: &mut Bed) {
+pub fn cut_power(bed: &mut Bed) {
     let supervisors = NODES.map(|n| bed.status(n)["node"]["supervisor_pid"].as_u64().expect("a supervisor"));
     supervisors.iter().for_each(|pid| signal(u32::try_from(*pid).expect("a pid"), Signal::SIGKILL));
     bed.processes().iter().for_each(|(pid, _)| signal(*pid, Signal::SIGKILL));
@@ -158,13 +168,7 @@ fn a_drain_survives_a_power_cut_with_kraft() {
     budget::take(4, 120);
     let net = "127.0.179";
     let mut bed = bed(net, JAVA_17);
-    let home = provided("KAFKA_NODE_TEST_KAFKA_4_HOME");
-    let controller = format!("[controller]\ndata_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");
-    edit(
-        &bed,
-        "kraft",
-        &format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = '{home}'\nheap = '384m'\n{controller}"),
-    );
+    use_kraft(&bed);
     let before = cut_power_during_a_drain(&mut bed, net);
     finish_drain(&bed, &before);
 }
