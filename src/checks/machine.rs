@@ -301,13 +301,17 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) {
     let Some((topics, brokers)) = survey.topics.as_ref().filter(|(_, brokers)| *brokers > 1) else { return };
     let (internal, others): (Vec<_>, Vec<_>) =
         topics.iter().filter(|topic| topic.replicas == 1).partition(|topic| topic.internal);
+    let raise = format!("kafka-node apply replication-factor {}", (*brokers).min(3));
     if !internal.is_empty() {
         let text = format!(
             "the cluster has {brokers} brokers, but only one replica of {}: while the broker with this replica is down, consumer groups or \
              transactions stop",
             names(&internal)
         );
-        let remedy = "give each partition three replicas with kafka-reassign-partitions.sh; settings such as offsets.topic.replication.factor do not change existing topics";
+        let topics = Vec::from_iter(internal.iter().map(|topic| topic.name.as_str())).join(",");
+        let remedy = format!(
+            "run {raise} --topic {topics}; settings such as offsets.topic.replication.factor do not change existing topics"
+        );
         found.add(Warn, "internal-topic-one-replica", text, remedy);
     }
     if !others.is_empty() {
@@ -315,7 +319,9 @@ pub(super) fn topics(survey: &Survey, found: &mut Findings) {
         let text = format!(
             "{count} topics have replication factor 1 ({names}): while their broker is down, they are offline; if its disk fails, they are lost"
         );
-        let remedy = "unless one replica is intended, add replicas with kafka-reassign-partitions.sh; for new topics, check default.replication.factor";
+        let remedy = format!(
+            "unless one replica is intended, run {raise} --topic NAME, or --all; for new topics, check default.replication.factor"
+        );
         found.add(Advise, "topic-one-replica", text, remedy);
     }
 }

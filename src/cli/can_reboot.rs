@@ -10,7 +10,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::check_safety;
 use crate::config::Config;
 use crate::jvm::RunFile;
-use crate::model::Denial;
+use crate::model::{Denial, SafetyRemark};
 use crate::supervisor::SAFETY_LIMIT;
 
 use super::Exit;
@@ -20,6 +20,7 @@ use super::display::colour::Colours;
 /// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
 /// to report by name what did not respond.
 const CHILD_LIMIT: Duration = Duration::from_millis(3500);
+const ADD_REPLICAS: &str = "\n  help: to add replicas: kafka-node apply replication-factor 3 --topic NAME";
 
 pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit {
     with_store(config, async |store| {
@@ -36,7 +37,10 @@ pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit 
             print(&verdict.json(node));
         } else {
             let denials = denial_lines(&verdict.denials).into_iter().map(|line| format!("\n  {line}"));
-            let remarks = verdict.remarks.iter().map(|remark| format!("\n  note: {}: {remark}", remark.code()));
+            let remarks = verdict.remarks.iter().map(|remark| {
+                let help = if matches!(remark, SafetyRemark::NoSpareReplica { .. }) { ADD_REPLICAS } else { "" };
+                format!("\n  note: {}: {remark}{help}", remark.code())
+            });
             print(&(Colours::of_stdout().state(&head) + &denials.chain(remarks).collect::<String>()));
         }
         exit
@@ -76,7 +80,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
         }
         Denial::Reassigning { .. } => "wait until the reassignment is complete: kafka-reassign-partitions --list",
         Denial::NoSpareReplica { .. } => {
-            "give these topics more replicas than min.insync.replicas, or set [reboot] strict = false"
+            "give these topics three replicas, and more than min.insync.replicas: kafka-node apply replication-factor 3 --topic NAME; or set [reboot] strict = false"
         }
         Denial::NoSpareMember { .. } => {
             "run three ZooKeeper servers (controllers cannot be added), or set [reboot] strict = false"
