@@ -158,3 +158,11 @@ fn an_earlier_release_takes_the_document_for_a_later_one_while_a_job_has_work_le
     assert!(is_hidden(Change { moving: with_batch(), ..aborted.clone() }));
     assert!(!is_hidden(aborted) && !is_hidden(job(RollState::Done)) && !is_hidden(change(&[restart(&[])])));
 }
+
+#[test]
+fn the_step_of_an_aborted_change_may_have_begun() {
+    let mut change = change(&[Stage::Move { goal: Goal::default() }]);
+    change.flow.state = RollState::Aborted { by: "root".to_owned() };
+    let lines = change.lines(None, "");
+    assert!(lines[1].ends_with(": not completed"), "{lines:?}");
+}
