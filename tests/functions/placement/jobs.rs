@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kafka_node::membership::placement::{Goal, Job, uneven};
 use kafka_node::model::{BrokerId, Rng};
 
-use super::cluster::{Cluster, GB};
+use super::cluster::{Cluster, GB, fill};
 use super::properties::{add_topics, assert_near, between, drift, healthy, seeds, troubled};
 use super::{refusal, to};
 
@@ -145,4 +145,15 @@ fn both_jobs_are_planned_for_100_000_partitions_on_30_brokers() {
     }
     assert_eq!(cluster.plan(&raise(3, &[])).moves.len(), 100_000);
     assert!(cluster.plan(&balance(&cluster).unwrap()).moves.len() > 30_000);
+}
+
+#[test]
+fn two_replicas_in_each_rack_do_not_become_three_and_one() {
+    let before = Cluster::new(5).racks("aabbb").topic(40, GB, 4, 4);
+    for goal in [balance(&before).unwrap(), fill(&[5])] {
+        let mut cluster = before.clone();
+        cluster.finish(&goal);
+        assert_eq!([1, 2].map(|id| cluster.replicas(id)), [40; 2]);
+        assert!(cluster.replicas(5) >= 25, "{}", cluster.replicas(5));
+    }
 }

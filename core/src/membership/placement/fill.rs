@@ -131,10 +131,12 @@ fn is_movable(draft: &Draft<'_>, partition: usize) -> bool {
 
 fn is_allowed(draft: &Draft<'_>, partition: usize, from: usize, to: usize) -> bool {
     let (replicas, rack) = (&draft.replicas[partition], |at: usize| draft.brokers[at].rack);
-    let is_alone = |at: usize| rack(at).is_some() && replicas.iter().all(|&it| it == from || rack(it) != rack(at));
+    let in_rack = |at: usize| replicas.iter().filter(|&&it| it != from && rack(it) == rack(at)).count();
+    // Two and two replicas survive the loss of a rack with `min.insync.replicas=2`; three and one do not.
+    let stays_spread = || in_rack(to) <= in_rack(from) && (rack(to).is_some() || in_rack(from) > 0);
     !replicas.contains(&to)
         && replicas.contains(&from)
-        && (!is_alone(from) || is_alone(to))
+        && (rack(from).is_none() || stays_spread())
         && draft.brokers[to].room.fits(draft.bytes(partition))
 }
 
