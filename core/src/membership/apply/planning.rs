@@ -595,11 +595,10 @@ impl<'a> Planner<'a> {
         let layout = known.layout.as_ref().map_err(|error| format!("cannot plan the moves of replicas: {error}"))?;
         let Planned { notes, left_empty, .. } = &mut self.planned;
         notes.clear();
-        let goal = job::goal(job, self.config, layout, left_empty, notes)?;
+        let goal = job::goal(job, self.config, known, layout, left_empty, notes)?;
         // The brokers that run can be even while another one is down.
         let placement = self.place(layout, goal.as_ref().unwrap_or(&Goal::default()));
         if let Some(goal) = goal.filter(|_| self.refusals.is_empty()) {
-            job::check_min_insync(known, layout, &placement, &mut self.planned.notes)?;
             let reason = job::summary(&goal, layout, &placement);
             self.planned.stages.extend(reason.map(|reason| (Stage::Move { goal }, reason)));
         }

@@ -24,6 +24,8 @@ pub struct Draft<'a> {
     pub brokers: Vec<Member<'a>>,
     pub replicas: Vec<Vec<usize>>,
     pub is_changed: Vec<bool>,
+    /// Whether the goal allows a job to copy the partition.
+    pub may_copy: Vec<bool>,
     /// The order of the moves.
     pub largest_first: Vec<usize>,
     /// The mean load of the targets after the drain, for each [`Kind`].
@@ -80,6 +82,7 @@ impl<'a> Draft<'a> {
             brokers: ids.into_iter().map(member).collect(),
             replicas,
             is_changed: vec![false; sizes.len()],
+            may_copy: goal.checked.as_ref().map_or_else(|| vec![true; sizes.len()], |it| it.select(&layout.partitions)),
             largest_first: sizes.into_iter().map(|(_, partition)| partition).collect(),
             share: [0; 2],
             leader_share: 0,

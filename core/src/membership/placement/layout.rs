@@ -1,6 +1,6 @@
 //! What the planner knows of a cluster, what it has to reach, and what it returns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,35 @@ pub struct Goal {
     /// if they were even.
     #[serde(skip_serializing_if = "are_empty")]
     pub fullest_first: [Vec<BrokerId>; 2],
+    /// The only topics that the job may copy. `None` allows all, also those that are created later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked: Option<Topics>,
+}
+
+/// A set of topics. It has a hash of each name, because thousands of names would not fit into the shared document.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Topics(String);
+
+impl Topics {
+    /// How many the shared document has room for.
+    pub const MOST: usize = 8000;
+
+    pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Topics {
+        Topics(Vec::from_iter(names.into_iter().map(hash)).join(" "))
+    }
+
+    /// For each of the `partitions`, whether its topic is in the set.
+    pub(super) fn select(&self, partitions: &[Partition]) -> Vec<bool> {
+        let hashes: BTreeSet<&str> = self.0.split(' ').collect();
+        let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
+        topics.flat_map(|all| vec![hashes.contains(hash(&all[0].topic).as_str()); all.len()]).collect()
+    }
+}
+
+/// FNV-1a. It is stored, so it must not change.
+fn hash(name: &str) -> String {
+    let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    format!("{:x}", name.bytes().fold(0x811c_9dc5, step))
 }
 
 fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {

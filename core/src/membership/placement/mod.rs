@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 pub use balance::uneven;
 use draft::{Draft, Kind};
-pub use layout::{Broker, Directory, Goal, Job, Layout, Move, Partition, Placement, Space};
+pub use layout::{Broker, Directory, Goal, Job, Layout, Move, Partition, Placement, Space, Topics};
 
 /// The moves that reach `goal`. A fill and a balance take what they can get, so they add nothing
 /// to [`Placement::unplaced`].

@@ -7,7 +7,8 @@ use super::drain::{Cause, Unplaced};
 pub fn replicas(draft: &mut Draft<'_>, factor: usize, topics: &[String], unplaced: &mut Unplaced) {
     for partition in draft.largest_first.clone() {
         let topic = &draft.layout.partitions[partition].topic;
-        if draft.replicas[partition].len() < factor && (topics.is_empty() || topics.contains(topic)) {
+        let is_meant = draft.may_copy[partition] && (topics.is_empty() || topics.contains(topic));
+        if is_meant && draft.replicas[partition].len() < factor {
             match additions(draft, partition, factor) {
                 Ok(added) => added.into_iter().for_each(|to| draft.add(partition, to)),
                 Err(cause) => unplaced.entry(cause).or_default().push(partition),

@@ -1,6 +1,6 @@
 //! What a job plans, notes and refuses.
 
-use kafka_node::membership::placement::Job;
+use kafka_node::membership::placement::{self, Goal, Job, Move};
 
 use super::*;
 
@@ -20,6 +20,20 @@ impl Case {
 
     fn partitions(self, edit: impl Fn(&mut Partition)) -> Case {
         self.with(|known| known.layout.iter_mut().flat_map(|it| &mut it.partitions).for_each(edit))
+    }
+
+    /// Twelve partitions with one replica each. All but two are on broker 1.
+    fn lopsided(self) -> Case {
+        self.partitions(|it| {
+            let id = BrokerId(if it.index < 2 { it.index + 2 } else { 1 });
+            (it.replicas, it.in_sync, it.leader) = (vec![id], vec![id], Some(id));
+        })
+    }
+
+    #[track_caller]
+    fn goal(&self) -> Goal {
+        let Stage::Move { goal } = self.planned().stages.remove(0).0 else { panic!("no moves") };
+        goal
     }
 
     /// The notes, and then each stage with its reason.
@@ -62,17 +76,32 @@ fn a_job_that_cannot_be_done_is_refused() {
 #[test]
 fn no_job_blocks_writes_through_min_insync_replicas() {
     let single = || three_nodes().partitions(|it| it.replicas.truncate(1));
-    single().raise(3, &[]).min_insync(2).is_refused("block their writes with acks=all during the copy: orders");
-    let on_one = three_nodes().all(|it| it.had_replicas = Some(true)).replicas_on(&[1]);
-    on_one.partitions(|it| it.replicas.truncate(1)).job(Job::Balance).min_insync(2).is_refused("acks=all");
+    single().raise(3, &[]).min_insync(2).is_refused("their consumers would get no new records: orders");
+    single().partitions(|it| it.bytes = 0).raise(3, &[]).min_insync(2).is_refused("acks=all");
+    let balance = || three_nodes().lopsided().job(Job::Balance);
+    assert_eq!(balance().stages().len(), 1);
+    let left_out = balance().min_insync(2).shown();
+    assert!(matches!(&left_out[..], [note] if note.starts_with("not copied: these topics")), "{left_out:?}");
     assert_eq!(single().all(|it| it.kafka = "3.6.2".to_owned()).raise(3, &[]).min_insync(2).shown().len(), 1);
-    assert!(
-        three_nodes().raise(3, &[]).min_insync(3).partitions(|it| it.bytes = 0).shown()[0]
-            .contains("needs all replicas")
-    );
-    assert!(
-        single().raise(3, &[]).with(|known| known.seen.min_insync.clear()).shown()[0].contains("could not be read")
-    );
+    let old = || single().all(|it| it.kafka = "3.6.2".to_owned()).raise(3, &[]);
+    assert!(old().min_insync(3).shown()[0].contains("needs all replicas"));
+    assert!(old().with(|known| known.seen.min_insync.clear()).shown()[0].contains("could not be read"));
+    for case in [single().raise(3, &[]), balance()] {
+        case.with(|known| known.seen.min_insync.clear()).is_refused("could not be read: orders");
+    }
+}
+
+#[test]
+fn a_later_plan_copies_no_topic_that_was_not_checked() {
+    for job in [Job::Balance, Job::Raise { factor: 2, topics: Vec::new() }] {
+        let case = three_nodes().lopsided().job(job);
+        let (goal, mut layout) = (case.goal(), case.known.layout.unwrap());
+        let last = layout.partitions[11].clone();
+        layout.partitions.extend((0..12).map(|index| Partition { topic: "new".to_owned(), index, ..last.clone() }));
+        let moves = placement::plan(&layout, &goal).moves;
+        let is_old = |it: &Move| matches!(it, Move::Replicas { partition, .. } if *partition < 12);
+        assert!(!moves.is_empty() && moves.iter().all(is_old), "{moves:?}");
+    }
 }
 
 #[test]
