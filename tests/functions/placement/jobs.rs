@@ -157,3 +157,15 @@ fn two_replicas_in_each_rack_do_not_become_three_and_one() {
         assert!(cluster.replicas(5) >= 25, "{}", cluster.replicas(5));
     }
 }
+
+#[test]
+fn a_raise_gives_up_no_rack_whose_brokers_are_closed() {
+    let cluster = || Cluster::new(4).racks("aabc").with(GB, &[1]);
+    let mut failed = cluster();
+    failed.layout.brokers.get_mut(&BrokerId(4)).unwrap().offline = vec!["/d1".to_owned()];
+    for closed in [cordon(cluster(), 4), failed] {
+        assert!(refusal(&closed, &raise(3, &[])).contains("the rack c needs a replica"));
+        assert_eq!(closed.plan(&raise(2, &[])).moves, [to(0, &[1, 3])]);
+    }
+    assert_eq!(cluster().plan(&Goal { drain: vec![BrokerId(4)], ..raise(3, &[]) }).moves, [to(0, &[1, 3, 2])]);
+}

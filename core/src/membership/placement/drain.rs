@@ -24,6 +24,8 @@ pub enum Cause {
     Brokers { factor: usize, staying: usize },
     #[error("fewer than {0} brokers can have a replica; the others are cordoned, left empty, or have an offline disk")]
     Closed(usize),
+    #[error("the rack {0} needs a replica, but its brokers are cordoned, left empty, or have an offline disk")]
+    ClosedRack(String),
     #[error("broker {0} is needed, but is not running; start it")]
     Stopped(BrokerId),
     #[error(

@@ -30,8 +30,12 @@ fn additions(draft: &Draft<'_>, partition: usize, factor: usize) -> Result<Vec<u
     }
     while replicas.len() < factor {
         let in_rack = |at: usize| replicas.iter().filter(|&&it| brokers[it].rack == brokers[at].rack).count();
-        // A full disk in the last unused rack is a reason to refuse: no later job would add that rack.
+        // A full disk or a closed broker in the last unused rack is a reason to refuse: no later job would add that rack.
         let has_new_rack = open.iter().any(|&at| in_rack(at) == 0);
+        let mut unused = (0..brokers.len()).filter(|&at| brokers[at].is_up && !brokers[at].leaves && in_rack(at) == 0);
+        if !has_new_rack && let Some(rack) = unused.find_map(|at| brokers[at].rack) {
+            return Err(Cause::ClosedRack(rack.to_owned()));
+        }
         let suits = |&at: &usize| (in_rack(at) == 0 || !has_new_rack) && brokers[at].room.fits(draft.bytes(partition));
         let rank = |&at: &usize| (in_rack(at), brokers[at].load[kind as usize]);
         let to = open.iter().copied().filter(suits).min_by_key(rank).ok_or(Cause::Room)?;
