@@ -76,7 +76,8 @@ pub struct Planned {
 
 /// The stages that lead to `config`, which is that of the files. The error has each reason for a refusal.
 pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned, Vec<String>> {
-    let mut planner = Planner { config, known, planned: Planned::default(), refusals: refusals(config, known) };
+    let mut planner =
+        Planner { config, known, planned: Planned::default(), refusals: refusals(config, known), emptied: Vec::new() };
     if planner.refusals.is_empty() {
         planner.node_notes();
         planner.planned.irreversible =
@@ -136,6 +137,8 @@ struct Planner<'a> {
     known: &'a Known,
     planned: Planned,
     refusals: Vec<String>,
+    /// The brokers that the operator has emptied.
+    emptied: Vec<BrokerId>,
 }
 
 /// The nodes whose quorum members change.
@@ -486,6 +489,7 @@ impl<'a> Planner<'a> {
                 self.planned.left_empty.push(broker);
             } else if is_emptied {
                 let name = &node.name;
+                self.emptied.push(broker);
                 self.planned.notes.push(format!("{name} has no replica, and stays so; to fill it, add --fill {name}"));
             }
             goal.directories
@@ -611,7 +615,7 @@ impl<'a> Planner<'a> {
         let layout = known.layout.as_ref().map_err(|error| format!("cannot plan the moves of replicas: {error}"))?;
         let Planned { notes, left_empty, .. } = &mut self.planned;
         notes.clear();
-        let goal = job::goal(job, self.config, known, layout, left_empty, notes)?;
+        let goal = job::goal(job, self.config, known, layout, &[&left_empty[..], &self.emptied[..]].concat(), notes)?;
         // The brokers that run can be even while another one is down.
         let placement = self.place(layout, goal.as_ref().unwrap_or(&Goal::default()));
         if let Some(goal) = goal.filter(|_| self.refusals.is_empty()) {

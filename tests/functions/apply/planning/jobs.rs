@@ -107,10 +107,14 @@ fn a_later_plan_copies_no_topic_that_was_not_checked() {
 #[test]
 fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
     assert_eq!(three_nodes().job(Job::Balance).shown(), NOTHING);
-    let emptied = new_broker().all(|it| it.had_replicas = Some(true)).job(Job::Balance);
-    let gain = "even out the brokers\nbytes on a broker: 0 MB to 800 MB; afterwards 600 MB to 600 MB\n\
-                leaders on a broker: 0 to 4; afterwards 3 to 3\npartitions: 6, to copy: 600 MB";
-    assert_eq!(emptied.shown(), [gain]);
+    let gain = "even out the brokers\nbytes on a broker: 100 MB to 1000 MB; afterwards 400 MB to 400 MB\n\
+                leaders on a broker: 1 to 10; afterwards 4 to 4\npartitions: 6, to copy: 600 MB";
+    assert_eq!(three_nodes().lopsided().job(Job::Balance).shown(), [gain]);
+    let emptied = || new_broker().all(|it| it.had_replicas = Some(true));
+    assert_eq!(emptied().raise(3, &[]).goal().spared, [BrokerId(4)]);
+    let emptied = emptied().job(Job::Balance);
+    assert_eq!(emptied.shown(), ["n4 is left out: it was left empty; to change that: kafka-node apply --fill n4"]);
+    assert!(emptied.planned().left_empty.is_empty());
     let spared = emptied.with(|known| known.doc.left_empty = vec![BrokerId(4)]);
     assert_eq!(spared.shown(), ["n4 is left out: it was left empty; to change that: kafka-node apply --fill n4"]);
     assert_eq!(spared.planned().left_empty, [BrokerId(4)]);
