@@ -19,6 +19,7 @@ use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::membership::apply::inquiry;
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::stage::Stage;
+use crate::membership::apply::succession::behind_job;
 use crate::membership::placement::Job;
 use crate::model::{Role, parse_size, size};
 use crate::workflow::CommandError;
@@ -182,8 +183,8 @@ async fn begin(
         let (planned, before) = match command.compare(&request, retries).await? {
             Comparison::Planned(planned, before) => (planned, before),
             Comparison::BehindJob(job, state) => {
-                let note = format!("the job \"{job}\" is not finished ({state}); see kafka-node apply status");
-                tell(&format!("note: {note}\nnothing to do: the configuration has not changed since that job began"));
+                let note = behind_job(&job, &state);
+                tell(&note);
                 idle = if state == RollState::Running || start.dry_run { Exit::Yes } else { Exit::TryLater };
                 break (Planned { notes: vec![note], ..Planned::default() }, None);
             }

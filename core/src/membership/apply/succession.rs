@@ -62,3 +62,11 @@ pub fn succession(
         }
     }
 }
+
+/// What a command says that [yields](Succession::Yields). The fingerprint of the files hides secrets and Java.
+pub fn behind_job(job: &Job, state: &RollState) -> String {
+    format!(
+        "nothing was compared, because the job \"{job}\" is not finished ({state}): a new secret or a new Java needs \
+         kafka-node apply after its end; see kafka-node apply status"
+    )
+}
