@@ -92,28 +92,27 @@ pub struct Goal {
 
 /// A set of topics. It has a hash of each name, because thousands of names would not fit into the shared document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Topics(String);
+pub struct Topics(BTreeSet<u32>);
 
 impl Topics {
     /// How many the shared document has room for.
     pub const MOST: usize = 8000;
 
     pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Topics {
-        Topics(Vec::from_iter(names.into_iter().map(hash)).join(" "))
+        Topics(names.into_iter().map(hash).collect())
     }
 
     /// For each of the `partitions`, whether its topic is in the set.
     pub(super) fn select(&self, partitions: &[Partition]) -> Vec<bool> {
-        let hashes: BTreeSet<&str> = self.0.split(' ').collect();
         let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
-        topics.flat_map(|all| vec![hashes.contains(hash(&all[0].topic).as_str()); all.len()]).collect()
+        topics.flat_map(|all| vec![self.0.contains(&hash(&all[0].topic)); all.len()]).collect()
     }
 }
 
 /// FNV-1a. It is stored, so it must not change.
-fn hash(name: &str) -> String {
+fn hash(name: &str) -> u32 {
     let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    format!("{:x}", name.bytes().fold(0x811c_9dc5, step))
+    name.bytes().fold(0x811c_9dc5, step)
 }
 
 fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {

@@ -105,6 +105,18 @@ fn a_later_plan_copies_no_topic_that_was_not_checked() {
 }
 
 #[test]
+fn the_shared_document_keeps_every_checked_topic() {
+    use kafka_node::cluster::documents::json;
+    use kafka_node::membership::placement::{Goal, Topics};
+
+    let names = Vec::from_iter((0..Topics::MOST).map(|number| format!("topic-{number}")));
+    let goal = Goal { checked: Some(Topics::of(names.iter().map(String::as_str))), ..Goal::default() };
+    let stored = json::render(&goal);
+    assert!(stored.len() < json::MAX_SIZE / 4, "{} bytes", stored.len());
+    assert!(json::parse::<Goal>(stored.as_bytes(), "the goal").is_ok_and(|read| read == goal));
+}
+
+#[test]
 fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
     assert_eq!(three_nodes().job(Job::Balance).shown(), NOTHING);
     let gain = "even out the brokers\nbytes on a broker: 100 MB to 1000 MB; afterwards 400 MB to 400 MB\n\
