@@ -58,6 +58,23 @@ fn of_two_moves_that_are_behind_the_one_that_has_copied_less_is_cancelled() {
 }
 
 #[test]
+fn a_copy_that_is_far_advanced_or_in_sync_is_not_cancelled_for_being_behind() {
+    for is_in_sync in [false, true] {
+        let mut world = World::new(2, 1000 * MIB).with_zookeeper();
+        world.start();
+        for (id, to) in world.cluster.reassignments.clone() {
+            match is_in_sync {
+                true => world.cluster.layout.partitions[id.1 as usize].in_sync.extend(to),
+                false => world.cluster.sizes.extend(to.iter().map(|it| ((id.clone(), *it), world.throttle * 301))),
+            }
+        }
+        world.cluster.behind = ids(&[1, 2, 3]).into_iter().collect();
+        (0..40).for_each(|_| drop(world.round(Mode::Run)));
+        assert_eq!(world.cluster.reassignments.len(), 2, "in sync: {is_in_sync}");
+    }
+}
+
+#[test]
 fn only_the_next_portion_is_throttled_in_advance_and_no_round_hurries_while_it_cannot_start() {
     let mut world = World::new(600, MIB / 2);
     world.stuck(Mode::Run);

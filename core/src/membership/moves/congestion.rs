@@ -28,15 +28,27 @@ impl Congestion {
         self.limits.get(&lane).is_none_or(|most| moves <= *most)
     }
 
-    /// Halves the limits of the lanes that are behind. Returns the moves to cancel: those that have copied least.
+    /// Halves the limits of the lanes that are behind. Returns the moves to cancel: those that have copied least, and no
+    /// more than `most_lost` bytes. A burst of writes makes a healthy copy look behind too.
     pub fn relieve<'a>(
         &mut self,
         running: &[&'a Transfer],
         observed: &Observed,
+        most_lost: u64,
         may_cancel: impl Fn(&Transfer) -> bool,
     ) -> Vec<&'a Transfer> {
         self.trial = self.trial.saturating_sub(1);
-        let is_behind = |it: &Transfer| it.cannot_end(observed).is_some_and(|it| it.cause == Cause::Behind);
+        // The throttle does not hold back a replica that stays, and a new one that is in sync must not be dropped.
+        let is_copying = |it: &Transfer| {
+            it.partition(observed).is_some_and(|of| !it.receivers().iter().any(|id| of.in_sync.contains(id)))
+        };
+        let is_behind = |it: &Transfer| {
+            let hindrance = it.cannot_end(observed).filter(|_| is_copying(it));
+            hindrance.is_some_and(|by| by.cause == Cause::Behind && it.receivers().contains(&by.broker))
+        };
+        let copied = |it: &Transfer| -> u64 {
+            it.receivers().iter().filter_map(|id| observed.sizes.get(&(it.id().clone(), *id))).sum()
+        };
         let mut all = BTreeMap::<Lane, Vec<&'a Transfer>>::new();
         for &transfer in running.iter().filter(|it| matches!(it, Transfer::Replicas { .. })) {
             lanes(transfer, observed).into_iter().for_each(|(lane, _)| all.entry(lane).or_default().push(transfer));
@@ -46,10 +58,9 @@ impl Congestion {
             let most = if self.trial == 0 { moves.len().div_ceil(2) } else { moves.len() };
             self.limits.entry(lane).and_modify(|it| *it = most.min(*it)).or_insert(most);
             moves.retain(|it| !cancelled.contains(it));
-            moves.sort_by_cached_key(|it| {
-                Reverse(it.receivers().iter().filter_map(|id| observed.sizes.get(&(it.id().clone(), *id))).sum::<u64>())
-            });
-            cancelled.extend(moves.into_iter().skip(most).filter(|it| is_behind(it) && may_cancel(it)));
+            moves.sort_by_cached_key(|it| Reverse(copied(it)));
+            let beyond = moves.into_iter().skip(most);
+            cancelled.extend(beyond.filter(|it| is_behind(it) && copied(it) <= most_lost && may_cancel(it)));
         }
         if !cancelled.is_empty() {
             self.trial = TRIAL_ROUNDS;

@@ -359,7 +359,8 @@ impl Decider<'_> {
     /// Cancels moves that starve each other, as a pause would. A later plan has them again.
     fn relieve(&mut self, running: &[&Transfer], obsolete: &[&Transfer]) {
         let mut congestion = std::mem::take(&mut self.next.memory.congestion);
-        let cancelled = congestion.relieve(running, self.observed, |it| self.gives_up(it, Mode::Pause));
+        let most_lost = self.throttle.saturating_mul(super::selection::BATCH_SECONDS);
+        let cancelled = congestion.relieve(running, self.observed, most_lost, |it| self.gives_up(it, Mode::Pause));
         let ended = Vec::from_iter(obsolete.iter().copied().filter(|it| congestion.cancelled.contains(it.id())));
         self.next.memory.congestion = congestion;
         self.cancel(&cancelled, &ended);

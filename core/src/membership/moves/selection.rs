@@ -14,7 +14,7 @@ use super::{Observed, Transfer};
 /// The bytes of the shared document for the moves, and for the records of their topics without the operator's lists.
 const MOST_BYTES: usize = 64 * 1024;
 /// A pause waits for the moves that run.
-const BATCH_SECONDS: u64 = 300;
+pub(super) const BATCH_SECONDS: u64 = 300;
 /// A broker gets this many moves however large they are, so that it keeps copying when one ends.
 const FEWEST: usize = 2;
 
