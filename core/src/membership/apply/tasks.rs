@@ -20,7 +20,7 @@ pub enum Task {
     Do(Action),
     /// Stops the change if the action has to wait.
     Require(Action),
-    /// Is done only if the task before it waits, and changes nothing about that round's result.
+    /// Is done only if the task before it waits or fails, and changes nothing about that round's result.
     IfWaiting(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),

@@ -89,9 +89,13 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             self.moving = change.moving.clone();
         }
         let mut waits = None;
-        let mut tasks = (self.tasks)(change, &duty, roll, &self.leaving).into_iter();
-        for task in tasks.by_ref() {
-            waits = Some(match self.execute(&task, change, roll, outcome).await? {
+        let mut tasks = (self.tasks)(change, &duty, roll, &self.leaving).into_iter().peekable();
+        while let Some(task) = tasks.next() {
+            let round = self.execute(&task, change, roll, outcome).await;
+            if let (Err(_) | Ok(Some(Round::Waits(_))), Some(Task::IfWaiting(action))) = (&round, tasks.peek()) {
+                let _ = self.site.act(action, change, &mut self.moving, outcome).await;
+            }
+            waits = Some(match round? {
                 Some(Round::Done) => continue,
                 Some(Round::Continues) => None,
                 Some(Round::Waits(reason)) => Some(reason),
@@ -100,9 +104,6 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             break;
         }
         let Some(waits) = waits else { return Ok(Turn::Done) };
-        if let (Some(_), Some(Task::IfWaiting(action))) = (&waits, tasks.next()) {
-            let _ = self.site.act(&action, change, &mut self.moving, outcome).await;
-        }
         if is_own {
             return Ok(Turn::HandsOver(waits));
         }
