@@ -175,7 +175,7 @@ impl World {
 
     fn perform(&mut self, effect: Effect) {
         match effect {
-            Effect::Save(moving) => (self.stored, self.saves, self.moving) = (render(&moving), self.saves + 1, moving),
+            Effect::Save(moving) => (self.stored, self.saves, self.moving) = (render(&moving), self.saves + 1, *moving),
             Effect::Cordon(alteration) => self.perform(Effect::Alter(vec![alteration])),
             Effect::Alter(all) | Effect::Restore(all) => {
                 for alteration in all {

@@ -82,7 +82,7 @@ impl<'a> Cluster<'a> {
                 let decision = mover.look((config, store), goal, rate, mode, &self.moving, scope).await?;
                 for effect in decision.effects {
                     match effect {
-                        Effect::Save(moving) => self.moving = moving,
+                        Effect::Save(moving) => self.moving = *moving,
                         effect => mover.perform(config, store, effect).await?,
                     }
                 }

@@ -198,7 +198,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             self.pace.has_looked(scope, begun, self.documents.now());
             for effect in effects {
                 if let Effect::Save(moving) = effect {
-                    self.moving = moving;
+                    self.moving = *moving;
                     self.save(change, |_| {}).await?;
                 } else {
                     self.renew(change).await?;

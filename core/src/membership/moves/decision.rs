@@ -46,7 +46,7 @@ pub enum Mode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Stores this state in the shared document, and makes it the present one.
-    Save(Moving),
+    Save(Box<Moving>),
     /// Of several topics, or of one broker. That may be down if it leaves.
     Alter(Vec<Alteration>),
     /// As `Alter`, but the moves continue if it fails: the next plan has the partitions that were created meanwhile.
@@ -115,7 +115,8 @@ pub fn decide(
     let is_taken_up = !had_batch && it.next.has_batch();
     // The next round reads what the new state needs. After a choice it follows without a pause.
     if is_glance || is_taken_up || it.next.has_chosen() {
-        let effects = is_taken_up.then(|| Effect::Save(it.next.clone())).into_iter().chain(it.actions).collect();
+        let effects =
+            is_taken_up.then(|| Effect::Save(Box::new(it.next.clone()))).into_iter().chain(it.actions).collect();
         // What a glance waits for is mostly a broker that has not seen the last write, and a reason is a write too.
         let round = it.waits.filter(|_| !is_glance).map_or(Round::Continues, Round::Waits);
         return Decision { effects, moving: it.next, round, hurries: it.hurries };
@@ -550,7 +551,7 @@ impl Decider<'_> {
         let cordons = if self.mode == Mode::Run { cordons(self.goal, self.observed, !is_idle) } else { Wanted::new() };
         let cordons = claim(&mut self.next.saved, &cordons, self.values).into_iter().map(Effect::Cordon);
         let throttles = claim(&mut self.next.saved, wanted, self.values);
-        let save = (must_save || self.next.saved != before).then(|| Effect::Save(self.next.clone()));
+        let save = (must_save || self.next.saved != before).then(|| Effect::Save(Box::new(self.next.clone())));
         save.into_iter().chain(cordons).chain(requests(&throttles).map(Effect::Alter)).collect()
     }
 
