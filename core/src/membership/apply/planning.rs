@@ -615,7 +615,13 @@ impl<'a> Planner<'a> {
         let layout = known.layout.as_ref().map_err(|error| format!("cannot plan the moves of replicas: {error}"))?;
         let Planned { notes, left_empty, .. } = &mut self.planned;
         notes.clear();
-        let goal = job::goal(job, self.config, known, layout, &[&left_empty[..], &self.emptied[..]].concat(), notes)?;
+        let mut spared = [&left_empty[..], &self.emptied[..]].concat();
+        let staying = self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
+        // Whoever asks for a factor that the other brokers cannot reach means those without replicas too.
+        if matches!(job, Job::Raise { factor, .. } if factor + spared.len() > staying) {
+            spared.clone_from(left_empty);
+        }
+        let goal = job::goal(job, self.config, known, layout, &spared, notes)?;
         // The brokers that run can be even while another one is down.
         let placement = self.place(layout, goal.as_ref().unwrap_or(&Goal::default()));
         if let Some(goal) = goal.filter(|_| self.refusals.is_empty()) {

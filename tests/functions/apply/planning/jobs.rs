@@ -124,6 +124,7 @@ fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
     assert_eq!(three_nodes().lopsided().job(Job::Balance).shown(), [gain]);
     let emptied = || new_broker().all(|it| it.had_replicas = Some(true));
     assert_eq!(emptied().raise(3, &[]).goal().spared, [BrokerId(4)]);
+    assert_eq!(emptied().raise(4, &[]).goal().spared, []);
     let emptied = emptied().job(Job::Balance);
     assert_eq!(emptied.shown(), ["n4 is left out: it was left empty; to change that: kafka-node apply --fill n4"]);
     assert!(emptied.planned().left_empty.is_empty());
