@@ -615,11 +615,14 @@ impl<'a> Planner<'a> {
         let layout = known.layout.as_ref().map_err(|error| format!("cannot plan the moves of replicas: {error}"))?;
         let Planned { notes, left_empty, .. } = &mut self.planned;
         notes.clear();
+        // A broker that was left empty may have got replicas all the same, for example by hand.
+        let is_empty = |broker: &BrokerId| layout.partitions.iter().all(|it| !it.replicas.contains(broker));
+        let left_empty = Vec::from_iter(left_empty.iter().copied().filter(is_empty));
         let mut spared = [&left_empty[..], &self.emptied[..]].concat();
         let staying = self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
         // Whoever asks for a factor that the other brokers cannot reach means those without replicas too.
         if matches!(job, Job::Raise { factor, .. } if factor + spared.len() > staying) {
-            spared.clone_from(left_empty);
+            spared = left_empty;
         }
         let goal = job::goal(job, self.config, known, layout, &spared, notes)?;
         // The brokers that run can be even while another one is down.
