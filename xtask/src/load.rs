@@ -112,7 +112,9 @@ impl Load {
         // 30 s.
         let consumer = ["--group-id", GROUP, "--verbose", "--enable-autocommit", "--session-timeout", "10000"];
         let config = tools.dir.join("consumer.properties").display().to_string();
-        files::write(&config, login)?;
+        // A broker that has just started may report a topic without its partitions. If the group's leader assigns from
+        // that, the group reads nothing until its next look at the metadata, by default after 5 minutes.
+        files::write(&config, format!("metadata.max.age.ms=5000\n{login}"))?;
         let consumer = [&consumer[..], &["--reset-policy", "earliest", "--consumer.config", &config]].concat();
         for n in 1..=members {
             clients.push(Client::start(&tools, &format!("consumer{n}"), "VerifiableConsumer", &consumer)?);
