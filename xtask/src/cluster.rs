@@ -125,7 +125,10 @@ impl Cluster {
     pub fn add_broker(&mut self, dir: &Path, address: Ipv4Addr) -> Result<()> {
         check_ports(&[address])?;
         let entry = entry(address, self.nodes.len() + 1);
-        files::write(&self.config, format!("{}{entry}roles = [\"kafka\"]\n", files::read(&self.config)?))?;
+        // The broker that was added before may be reading the file.
+        let new = self.config.with_extension("new");
+        files::write(&new, format!("{}{entry}roles = [\"kafka\"]\n", files::read(&self.config)?))?;
+        std::fs::rename(&new, &self.config)?;
         self.start_next(dir, address)
     }
 
