@@ -18,7 +18,7 @@ mod upkeep;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::time::sleep;
@@ -29,6 +29,7 @@ use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::age;
 use crate::config::Config;
+use crate::logs::lock;
 use crate::machine::deadline::{Deadline, poll};
 use crate::model::Presence;
 
@@ -248,8 +249,4 @@ impl Topic {
 /// Between half of `pause` and all of it, so that two nodes that have collided do not collide again.
 fn scattered(pause: Duration) -> Duration {
     pause * (500 + (RandomState::new().hash_one(()) % 500) as u32) / 1000
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -12,12 +12,13 @@ use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::cluster::store::StoreError;
 use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, copy, latest};
 use crate::config::{Config, Node};
+use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::model::{Moment, NodeName, Presence};
 
 use super::log::{Log, LogError};
 use super::route::Leaders;
-use super::{NOW, PRESENCE_TOPIC, TOPIC, lock};
+use super::{NOW, PRESENCE_TOPIC, TOPIC};
 
 const FALLBACK: i32 = 1;
 /// A first read goes back this many records for each node: more than it writes until a presence expires.

@@ -17,10 +17,11 @@ use crate::client::kafka::requests::ClusterMetadata;
 use crate::cluster::store::StoreError;
 use crate::cluster::store::topic_settings::trusts_presence_topic;
 use crate::config::Config;
+use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, Role};
 
-use super::{PRESENCE_TOPIC, TOPIC, lock};
+use super::{PRESENCE_TOPIC, TOPIC};
 
 const TOPICS: Option<&[&str]> = Some(&[TOPIC, PRESENCE_TOPIC]);
 /// How long a confirmed write proves that a broker is current: a little more than between two presences.
