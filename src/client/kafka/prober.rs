@@ -382,7 +382,8 @@ mod tests {
         let expected = Metadata { lists_me: true, brokers: vec![1, 2, 3], controller: 2, ..Metadata::default() };
         assert_eq!(of(LIVENESS, 3), expected);
         for (me, leads) in [(1, 0), (3, 2)] {
-            let Metadata { partitions, behind, topics, .. } = of(ALL, me);
+            let Metadata { lists_me, brokers, controller, partitions, behind, topics } = of(ALL, me);
+            assert_eq!((lists_me, &brokers, controller), (true, &expected.brokers, 2));
             assert_eq!(partitions, Partitions { all: 3, replicas: 3, leads, preferred: 1, ..Partitions::default() });
             assert!(behind.is_empty() && topics.iter().map(|(_, counts)| counts.leads).sum::<u32>() == leads);
         }
