@@ -89,7 +89,7 @@ impl Documents for World {
 
 impl Site for &World {
     async fn examine(&mut self) -> Result<NodeReport, String> {
-        panic!("nobody asks")
+        panic!("this model has no survey")
     }
 
     async fn look(

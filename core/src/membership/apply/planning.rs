@@ -620,7 +620,7 @@ impl<'a> Planner<'a> {
         let left_empty = Vec::from_iter(left_empty.iter().copied().filter(is_empty));
         let mut spared = [&left_empty[..], &self.emptied[..]].concat();
         let staying = self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
-        // Whoever asks for a factor that the other brokers cannot reach means those without replicas too.
+        // The job uses the emptied brokers if the others are too few for its factor.
         if matches!(job, Job::Raise { factor, .. } if factor + spared.len() > staying) {
             spared = left_empty;
         }
