@@ -96,6 +96,11 @@ pub fn measure(supervisors: &[u32], jvms: &[ProcessId], time: Duration) -> Resul
         (MEMORY, resident.1),
         ("most resident MB", resident.2),
         ("anonymous MB", anonymous.1),
+        // A child maps the same program, so the sums above count many pages twice.
+        (
+            "resident MB without children",
+            each(supervisors.iter().filter_map(|pid| process::memory(*pid, "VmRSS")).sum()),
+        ),
     ];
     Ok((figures, after.rates_since(&counts, seconds)?))
 }
