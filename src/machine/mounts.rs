@@ -20,11 +20,13 @@ pub(crate) fn mounts(root: &HostRoot) -> Fact<Vec<Mount>> {
     fs::read(root.at(path)).map(|bytes| mount_info(&bytes)).map_err(|error| format!("{path}: {error}"))
 }
 
-/// Mount points in `/etc/fstab` that are not mounted.
-fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
+/// Mount points in `/etc/fstab` that are not mounted. The kernel lists them without links. Only those above `path` are
+/// resolved, because another one may be on a disk that hangs.
+fn not_mounted(root: &HostRoot, path: &Path) -> Vec<PathBuf> {
     let mut points = fs::read(root.at("/etc/fstab")).map(|bytes| fstab(&bytes)).unwrap_or_default();
     let mounts = mounts(root).unwrap_or_default();
-    points.retain(|point| !mounts.iter().any(|mount| mount.point == *point));
+    let is_mounted = |point: &Path| mounts.iter().any(|mount| mount.point == point);
+    points.retain(|point| !(is_mounted(point) || path.starts_with(point) && is_mounted(&resolved(point))));
     points
 }
 
@@ -32,7 +34,7 @@ fn not_mounted(root: &HostRoot) -> Vec<PathBuf> {
 /// contains the mount points of earlier starts. The latter count only while the directory is empty, because an operator
 /// may have moved the data.
 pub(crate) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) -> Option<String> {
-    let mut points = not_mounted(root);
+    let mut points = not_mounted(root, path);
     if empty {
         let mounts = mounts(root).unwrap_or_default();
         let before = fs::read_to_string(record).unwrap_or_default();
@@ -77,7 +79,7 @@ fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
 
 /// The mount point of `/etc/fstab`, at `path` or above it, that is not mounted.
 pub fn unmounted(root: &HostRoot, path: &Path) -> Option<String> {
-    above(&not_mounted(root), path)
+    above(&not_mounted(root, path), path)
 }
 
 /// The mount point of `/etc/fstab` that is not mounted, and has Kafka, Java or one of kafka-node's own directories.
@@ -87,10 +89,10 @@ pub(crate) fn awaited(root: &HostRoot, config: &Config) -> Option<String> {
         JavaHome::Auto => root.variable("JAVA_HOME").map(PathBuf::from),
     };
     let upgraded = chosen_release(config).map(|it| release_directory(&config.kafka.home, &it.kafka));
-    let (points, Paths { state_dir, cache_dir, log_dir, .. }) = (not_mounted(root), &config.paths);
+    let Paths { state_dir, cache_dir, log_dir, .. } = &config.paths;
     let always = [&config.kafka.home, state_dir, cache_dir, log_dir];
     let mut needed = always.into_iter().chain(&java).chain(&upgraded).chain(&config.zookeeper.home);
-    needed.find_map(|path| above_or_behind_link(&points, path))
+    needed.find_map(|path| above_or_behind_link(&not_mounted(root, path), path))
 }
 
 fn mount_info(bytes: &[u8]) -> Vec<Mount> {
@@ -207,6 +209,23 @@ mod tests {
         assert_eq!([awaits(&root, "kafka.home = '/usr'"), awaits(&root, &upgraded)], [None, Some("/opt".to_owned())]);
         let root = HostRoot { environment: vec![("JAVA_HOME".to_owned(), "/late/jdk".to_owned())], ..root };
         assert_eq!(awaits(&root, "kafka.home = '/k'").as_deref(), Some("/late"));
+    }
+
+    #[test]
+    fn fstab_may_name_a_mount_point_through_a_link() -> std::io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let at = |below: &str| dir.path().join(below);
+        ["etc", "proc/self", "real/disk"].into_iter().try_for_each(|below| fs::create_dir_all(at(below)))?;
+        std::os::unix::fs::symlink(at("real"), at("link"))?;
+        let point = at("link/disk").display().to_string();
+        fs::write(at("etc/fstab"), format!("/dev/sdb {point} xfs defaults\n"))?;
+        let root = HostRoot { root: dir.path().to_owned(), environment: Vec::new() };
+        let look = || missing(&root, &at("link/disk/logs"), &at("record"), false);
+        assert_eq!(look(), Some(point));
+        let real = at("real/disk").canonicalize()?;
+        fs::write(at("proc/self/mountinfo"), format!("1 0 8:16 / {} rw - xfs /dev/sdb rw\n", real.display()))?;
+        assert_eq!(look(), None);
+        Ok(())
     }
 
     #[test]
