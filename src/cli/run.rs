@@ -33,7 +33,8 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
     runtime::hold_signals();
     let (plan, lock) = match prepare(source) {
         Ok(prepared) => prepared,
-        Err(Exit::BadConfig) => return keep_jvms(source, Obstacle::Configuration),
+        Err(Exit::BadConfig) => return keep_jvms(source, Obstacle::Configuration, Exit::BadConfig),
+        Err(Exit::TryLater) => return keep_jvms(source, Obstacle::Machine, Exit::TryLater),
         Err(exit) => return exit,
     };
     let check = successor_check(source, Some(plan.config.paths.state_dir.clone()));
@@ -42,15 +43,13 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Ok(NodeEnd::Unclean | NodeEnd::Failed) => Exit::No,
         Ok(NodeEnd::StayDown) => Exit::StayDown,
         Ok(NodeEnd::HandedOver) => restart_program(),
-        Err(error) => match fail_to_start(&error) {
-            Exit::BadConfig => keep_jvms(source, Obstacle::Machine),
-            exit => exit,
-        },
+        Err(error) if error.is_already_running() => fail_to_start(&error),
+        Err(error) => keep_jvms(source, Obstacle::Machine, fail_to_start(&error)),
     }
 }
 
 fn fail_to_start(error: &StartError) -> Exit {
-    fail(if error.is_already_running() { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
+    fail(if error.may_pass() { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
 }
 
 /// Returns the lock of this node and a plan that can work.
@@ -75,7 +74,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
             config = load(source)?;
         }
         Err(error) => {
-            return Err(fail(Exit::BadConfig, &format!("cannot save which Kafka release this node runs: {error}")));
+            return Err(fail(Exit::TryLater, &format!("cannot save which Kafka release this node runs: {error}")));
         }
     }
     if has_running_jvm(&config) {
@@ -109,10 +108,10 @@ fn was_ready(config: &Config) -> bool {
 }
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
-/// succeed.
-fn keep_jvms(source: &SourceArgs, obstacle: Obstacle) -> Exit {
+/// succeed. Otherwise returns `exit`.
+fn keep_jvms(source: &SourceArgs, obstacle: Obstacle, exit: Exit) -> Exit {
     match runtime::keep_orphans_running(&source.tag(), obstacle, &successor_check(source, None)) {
-        OrphansEnd::NoOrphans => await_mount(source).unwrap_or(Exit::BadConfig),
+        OrphansEnd::NoOrphans => await_mount(source).unwrap_or(exit),
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,
         OrphansEnd::Stopped(false) => Exit::No,

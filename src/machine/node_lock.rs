@@ -44,6 +44,18 @@ impl StartError {
     pub fn is_already_running(&self) -> bool {
         matches!(self, StartError::AlreadyRunning { .. })
     }
+
+    /// Whether a later start may succeed with the same configuration.
+    pub fn may_pass(&self) -> bool {
+        use Errno::{EAGAIN, EDQUOT, EIO, EMFILE, ENFILE, ENOMEM, ENOSPC};
+        match self {
+            StartError::AlreadyRunning { .. } => true,
+            StartError::Directory { error, .. } | StartError::System { error, .. } => {
+                let errno = error.raw_os_error().map(Errno::from_raw);
+                matches!(errno, Some(EAGAIN | EDQUOT | EIO | EMFILE | ENFILE | ENOMEM | ENOSPC))
+            }
+        }
+    }
 }
 
 /// Records that the node is stopping on request.
@@ -132,7 +144,7 @@ impl NodeLock {
             .map_err(failed)?;
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(mut file) => {
-                write_pid(&mut file).map_err(failed)?;
+                let _ = write_pid(&mut file); // only a message needs it, and the disk may be full
                 Ok(NodeLock { _file: file })
             }
             Err((_, Errno::EWOULDBLOCK)) => Err(StartError::AlreadyRunning {
@@ -168,6 +180,12 @@ mod tests {
         assert!(error.contains(&format!("(pid {}) already runs this node", std::process::id())), "{error}");
         drop(first);
         NodeLock::acquire(dir.path()).expect("free again");
+    }
+
+    #[test]
+    fn a_full_disk_may_pass_but_a_missing_permission_does_not() {
+        let may_pass = |errno: Errno| StartError::System { what: String::new(), error: errno.into() }.may_pass();
+        assert_eq!([Errno::ENOSPC, Errno::EAGAIN, Errno::EACCES].map(may_pass), [true, true, false]);
     }
 
     #[test]

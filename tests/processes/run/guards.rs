@@ -110,3 +110,14 @@ fn zookeeper_is_supervised_while_the_broker_waits_for_a_secret() {
     }
     assert_eq!(pids[0], pids[1]);
 }
+
+#[test]
+fn a_node_starts_although_its_lock_file_takes_no_write() {
+    let mut node = Node::new(251, "");
+    fs::create_dir(node.path("state")).expect("made");
+    std::os::unix::fs::symlink("/dev/full", node.path("state/supervisor.lock")).expect("linked");
+    node.run();
+    node.status_with("ready", |status| status["node"]["ready"] == true);
+    node.terminate();
+    assert_eq!(node.end(), 0);
+}
