@@ -29,6 +29,8 @@ const FULL_REBOOT: (&str, &str) = ("SYSTEMCTL_SKIP_AUTO_SOFT_REBOOT", "1");
 const PIPE_BYTES: usize = 4096;
 /// Interval between two checks whether a program that has closed its outputs has exited.
 const PAUSE: Duration = Duration::from_millis(1);
+/// How long a killed program may take to exit.
+const KILL_LIMIT: Duration = Duration::from_secs(1);
 
 /// Exit code and output of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +87,8 @@ pub fn run_as(name: &str, command: &mut Command, input: &str, limit: Duration) -
             Ok(None) if !deadline.is_over() => thread::sleep(PAUSE),
             Ok(None) | Err(_) => {
                 let _ = child.kill();
-                let _ = child.wait();
+                // A program that waits for a hung disk survives SIGKILL.
+                spawn(move || child.wait()).wait(Deadline::after(KILL_LIMIT));
                 return Err(format!("{name} did not exit in time and was killed"));
             }
         }
