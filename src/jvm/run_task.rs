@@ -47,6 +47,8 @@ const ADOPT_AGAIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     Terminate,
+    /// Does nothing while `Terminate` is deferred.
+    TerminateAgain,
     Kill,
     Dump,
     HandOver,
@@ -220,11 +222,16 @@ impl RunTask {
         drop(sender);
         let mut refresh = interval(BASELINE_INTERVAL);
         refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut is_terminated = false;
         let status = loop {
             tokio::select! {
                 status = process.wait() => break status,
                 Some(order) = orders.recv() => match order {
-                    Order::Terminate => process.terminate(),
+                    Order::TerminateAgain if !is_terminated => {}
+                    Order::Terminate | Order::TerminateAgain => {
+                        is_terminated = true;
+                        process.terminate();
+                    }
                     Order::Kill => process.kill_group(),
                     Order::Dump => process.dump(),
                     Order::HandOver => {

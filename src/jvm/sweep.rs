@@ -158,8 +158,10 @@ async fn exits_in_time(process: &mut RunProcess, mut devices: Devices, grace: Du
         if let Ok(read) = process_counters::read(Path::new("/proc"), process.id.pid) {
             timer.look(now, read.added_to(Progress::default()));
         }
-        if let KillVerdict::Kill(_) = timer.judge(now) {
-            return false;
+        match timer.judge(now) {
+            KillVerdict::Kill(_) => return false,
+            KillVerdict::Prolong(_) => process.terminate(),
+            KillVerdict::Wait => {}
         }
         if timeout(PROGRESS_INTERVAL, process.wait()).await.is_ok() {
             return true;

@@ -421,6 +421,7 @@ impl Node {
                     _ => stop(),
                 }
             }
+            Action::TerminateAgain { role, run } => self.children.order(role, run, Order::TerminateAgain),
             Action::Kill { role, run } => self.children.order(role, run, Order::Kill),
             Action::Dump { role, run } => self.children.order(role, run, Order::Dump),
             Action::RecordIntervention(action) => self.watchdog.record(action),

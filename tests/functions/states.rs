@@ -313,6 +313,7 @@ fn outcome(driver: &Driver, before: ServiceState) -> String {
             Action::Probe(Probe::Fence { session, .. }) => format!("fence session {session}"),
             Action::Probe(_) | Action::ForgetRun { .. } => continue,
             Action::RecordFact { fact, .. } => format!("record {fact:?}"),
+            Action::TerminateAgain { role, .. } => format!("SIGTERM {role} again"),
             Action::Dump { role, .. } => format!("SIGQUIT {role}"),
             Action::SyncSnapshots => "sync ZooKeeper's snapshots".to_owned(),
             Action::RecordIntervention(action) => format!("record {action:?}"),

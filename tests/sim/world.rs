@@ -655,7 +655,9 @@ impl World {
             }
             Action::EndEpoch => hold!(the_epoch_of_a_running_controller_is_never_ended(self.member(node))),
             Action::AnswerAsZooKeeper { run } => hold!(signals_go_to_the_present_run(observer, Role::Kafka, run)),
-            Action::Dump { role, run } => hold!(signals_go_to_the_present_run(observer, role, run)),
+            Action::Dump { role, run } | Action::TerminateAgain { role, run } => {
+                hold!(signals_go_to_the_present_run(observer, role, run))
+            }
             Action::Finish { clean } => {
                 hold!(finish_only_when_all_down(observer));
                 hold!(finish_clean_only_if_no_kill_and_clean_codes(observer, clean));
@@ -755,7 +757,8 @@ impl World {
             }
             Action::EndEpoch => alive.observer.epoch_is_open = false,
             Action::ReleaseToken => self.ask_release(node),
-            Action::Dump { .. } | Action::SyncSnapshots | Action::KeepFenced { .. } => {}
+            Action::Dump { .. } | Action::TerminateAgain { .. } | Action::SyncSnapshots | Action::KeepFenced { .. } => {
+            }
             Action::UseSettings { role, failure: Some(_) } => alive.observer.service_mut(role).not_before = now,
             Action::UseSettings { failure: None, .. } => {}
             Action::RecordIntervention(_) | Action::ForgetReplacement => {}

@@ -13,7 +13,7 @@
 //! - `garbage`: answers everything with bytes of no known protocol.
 //! - `hang`: accepts connections but never answers. `refuse`: never listens.
 //! - `ignore-term`: ignores SIGTERM. `term-after MS`: exits with 143 that long after SIGTERM.
-//! - `work-on-term MS`: the same, and uses a core meanwhile.
+//! - `work-on-term MS`: the same, and uses a core meanwhile. `drop-term`: uses a core until a second SIGTERM.
 //! - `exit CODE AFTER`: exits without a signal.
 //! - `fork`: leaves a grandchild in its process group that holds its pipes. `fork-away`: leaves one in another group.
 //! - `flood LINES [LEVEL]`: first writes that many numbered records to stdout, at INFO or at this level.
@@ -141,6 +141,7 @@ enum Term {
     Ignored,
     After(Duration),
     Works(Duration),
+    DropsFirst,
 }
 
 impl Fake {
@@ -192,6 +193,10 @@ impl Fake {
         loop {
             if signals.pending().count() > 0 {
                 self.mark("term", "");
+                if let Term::DropsFirst = self.script.term {
+                    while signals.pending().count() == 0 && begun.elapsed() < LIFE {}
+                    end = Some((TERMINATED, Instant::now()));
+                }
                 if let Term::After(after) | Term::Works(after) = self.script.term {
                     let at = Instant::now() + after;
                     while matches!(self.script.term, Term::Works(_)) && Instant::now() < at {}
@@ -293,6 +298,7 @@ impl Script {
                 "hang" => script.answer = Some(Answer::Nothing),
                 "refuse" => script.answer = None,
                 "ignore-term" => script.term = Term::Ignored,
+                "drop-term" => script.term = Term::DropsFirst,
                 "term-after" => script.term = Term::After(millis(0)),
                 "work-on-term" => script.term = Term::Works(millis(0)),
                 "exit" => script.exit = Some((word(0).parse().unwrap_or(1), millis(1))),

@@ -282,6 +282,8 @@ pub enum SignalReason {
     GraceOver,
     #[error("the shutdown only uses the CPU, and has not written or flushed anything for three times [stop] grace")]
     StopSpins,
+    #[error("the broker still serves requests long after SIGTERM, so it does not close its logs")]
+    StopIgnored,
     #[error("the shutdown has not written anything for too long; check dmesg for a hung disk or NFS mount")]
     StopBlocked,
     #[error("the machine is going down, and cannot wait any longer for the shutdown of this service")]
@@ -309,6 +311,7 @@ impl SignalReason {
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopSpins => "stop-spins",
+            SignalReason::StopIgnored => "stop-ignored",
             SignalReason::StopBlocked => "stop-blocked",
             SignalReason::StopTookTooLong => "stop-took-too-long",
             SignalReason::QuorumGone => "quorum-gone",

@@ -111,6 +111,8 @@ pub enum Action {
     Terminate { role: Role, run: RunId },
     /// Send SIGKILL to the process group of `run`.
     Kill { role: Role, run: RunId },
+    /// Repeat only the signal of [`Action::Terminate`]. It has no effect on a JVM that shuts down.
+    TerminateAgain { role: Role, run: RunId },
     /// Send SIGQUIT to the JVM of `run`, which then prints a thread dump.
     Dump { role: Role, run: RunId },
     /// Respond to the broker of `run` in place of this node's ZooKeeper, which has stopped: the broker's session has

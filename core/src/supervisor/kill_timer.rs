@@ -1,7 +1,8 @@
 //! Decides when a JVM that got SIGTERM gets SIGKILL. The supervisor (`stop`) and the sweep (`jvm::sweep`) both use it.
 //!
 //! # Invariants
-//! - A JVM that moves data is never killed, unless the machine is known to go down.
+//! - A JVM that moves data is never killed, unless the machine is known to go down, or it still serves requests
+//!   after [`SERVING_PATIENCE`]. Kafka closes its listeners before its logs.
 //! - Every other stop ends. CPU use, and a thread that sleeps in the kernel, count for [`DATALESS_GRACES`] grace periods.
 //!   A flush counts for [`FLUSH_LIMIT`], unless a block device is stalled for a grace period.
 //! - Only recent polls prove that a JVM makes no progress. Time without polls counts only towards [`FLUSH_LIMIT`].
@@ -13,7 +14,7 @@ use crate::model::{Moment, ProcessState, Progress, SignalReason};
 
 use super::policy::{
     CLOSED_GRACE, DATALESS_GRACES, DISK_PATIENCE, FLUSH_LIMIT, PROGRESS_BYTES, PROGRESS_INTERVAL, PROLONG_BY,
-    PROLONG_IF_WITHIN,
+    PROLONG_IF_WITHIN, SERVING_PATIENCE,
 };
 use super::watchdog::health::ProgressWatch;
 
@@ -42,6 +43,8 @@ pub struct KillTimer {
     /// The time that polls have covered since the JVM last moved data or flushed.
     dataless: Duration,
     disks: DiskState,
+    /// When the broker replied to a request, unless a later one has failed.
+    served: Option<Moment>,
 }
 
 /// What the probes show of the block devices of a JVM.
@@ -58,7 +61,8 @@ pub(super) struct DiskState {
 pub enum KillVerdict {
     /// Nothing yet.
     Wait,
-    /// Its time is over, but it makes progress and gets this much more.
+    /// Its time is over, but it makes progress and gets this much more. Repeat the SIGTERM: Java drops one for which
+    /// it cannot start a thread.
     Prolong(Duration),
     /// Send SIGKILL.
     Kill(SignalReason),
@@ -79,6 +83,7 @@ impl KillTimer {
             moved: now,
             dataless: Duration::ZERO,
             disks: DiskState::default(),
+            served: None,
         }
     }
 
@@ -105,6 +110,10 @@ impl KillTimer {
             || (progress.state == ProcessState::Uninterruptible && self.disks.is_busy);
         let may_work = self.moved == now || flushes || progress.state == ProcessState::Unknown;
         self.dataless = if may_work { Duration::ZERO } else { self.dataless + covered };
+    }
+
+    pub(super) fn set_serving(&mut self, now: Moment, has_replied: bool) {
+        self.served = has_replied.then_some(now);
     }
 
     pub(super) fn set_disks(&mut self, disks: DiskState) {
@@ -142,11 +151,14 @@ impl KillTimer {
             || unmoved.min(self.disks.stalled) >= self.grace.max(DISK_PATIENCE)
             || unmoved >= patience.max(FLUSH_LIMIT);
         let is_late = self.grace.is_zero() || self.limit.is_some_and(|limit| limit <= now);
+        let is_ignored = now.since(self.since) >= patience.max(SERVING_PATIENCE)
+            && self.served.is_some_and(|at| now.since(at) <= POLL_COVERS);
         let reasons = [
             (is_idle, SignalReason::GraceOver),
             (is_late, SignalReason::StopTookTooLong),
             (is_blocked, SignalReason::StopBlocked),
             (is_dataless, SignalReason::StopSpins),
+            (is_ignored, SignalReason::StopIgnored),
         ];
         if let Some((_, reason)) = reasons.into_iter().find(|(applies, _)| *applies) {
             return KillVerdict::Kill(if self.closed { SignalReason::LogsClosed } else { reason });
@@ -196,6 +208,21 @@ mod tests {
         assert_eq!(killed(GRACE, u64::MAX, an_hour), Some((3630, SignalReason::GraceOver)));
         let closed = |second: u64| Some(Progress { closed: true, ..worked(second.min(60)) });
         assert_eq!(killed(GRACE, u64::MAX, closed), Some((65, SignalReason::LogsClosed)));
+    }
+
+    #[test]
+    fn writes_do_not_excuse_a_broker_that_keeps_serving() {
+        let serves_until = |last: u64| {
+            let mut timer = KillTimer::begin(at(0), GRACE);
+            (0..3600).find(|second| {
+                timer.look(at(*second), worked(*second));
+                if *second <= last {
+                    timer.set_serving(at(*second), true);
+                }
+                timer.judge(at(*second)) == KillVerdict::Kill(SignalReason::StopIgnored)
+            })
+        };
+        assert_eq!([serves_until(u64::MAX), serves_until(890)], [Some(900), None]);
     }
 
     #[test]

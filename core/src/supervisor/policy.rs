@@ -129,6 +129,8 @@ pub const DISK_PATIENCE: Duration = Duration::from_secs(60);
 /// A stop that has moved no data for this long is killed, even if it seems to flush or its counters cannot be read: a
 /// thread that waits for a dead file server wakes up too.
 pub const FLUSH_LIMIT: Duration = Duration::from_secs(3600);
+/// A broker may serve for at least this long after SIGTERM: three times Kafka's longest wait for its controllers.
+pub const SERVING_PATIENCE: Duration = Duration::from_secs(900);
 /// ZooKeeper's time from SIGTERM to SIGKILL, or `[stop] grace` if that is shorter. ZooKeeper has no shutdown hook and
 /// exits at once, but flushing to a slow disk may take this long.
 pub const ZOOKEEPER_GRACE: Duration = Duration::from_secs(30);

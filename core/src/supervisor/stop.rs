@@ -466,6 +466,7 @@ impl Service {
                 InSyncOutcome::Seen(counts) => Some(Drain { leads: counts.leads, replicas: counts.replicas }),
                 InSyncOutcome::Unreadable(_) => None,
             };
+            stopping.timer.set_serving(now, stopping.drain.is_some());
             stopping.leaders.schedule(now + stopping.leaders.paced(now, PROGRESS_INTERVAL));
         }
     }
@@ -502,7 +503,10 @@ impl Service {
         let lacks_quorum = role == Role::Kafka && !quorum && out.policy.quorum == Role::ZooKeeper;
         let reason = match (verdict, stopping.hang) {
             (KillVerdict::Wait, _) => return,
-            (KillVerdict::Prolong(by), _) => return out.say(Notice::GraceProlonged { role, by }),
+            (KillVerdict::Prolong(by), _) => {
+                out.act(Action::TerminateAgain { role, run: stopping.run.id });
+                return out.say(Notice::GraceProlonged { role, by });
+            }
             (KillVerdict::Kill(SignalReason::GraceOver), Some(kind)) => SignalReason::Health(kind),
             (KillVerdict::Kill(SignalReason::GraceOver), None) if lacks_quorum => SignalReason::QuorumGone,
             (KillVerdict::Kill(reason), _) => reason,

@@ -81,6 +81,23 @@ fn a_jvm_that_spins_after_sigterm_is_killed_by_the_supervisor_and_by_the_sweep()
     assert!(!is_running(jvm) && said.contains("was killed") && code == 0, "{said}");
 }
 
+#[test]
+fn a_busy_jvm_that_has_dropped_its_sigterm_gets_another() {
+    let mut node = Node::new(252, "drop-term");
+    std::fs::create_dir(node.path("conf.d")).expect("made");
+    std::fs::write(node.path("conf.d/stop.toml"), "stop.grace = '3s'").expect("written");
+    node.run();
+    node.status_with("ready", ready);
+    node.terminate();
+    assert_eq!(node.end(), 0, "{}", node.log());
+
+    node.run();
+    node.status_with("ready", ready);
+    node.crash();
+    let (said, _, _) = node.cli(&["sweep", "--now"]);
+    assert!(said.contains("the process stopped"), "{said}");
+}
+
 /// A thread that waits for a disk would keep the supervisor's process from exiting.
 #[test]
 fn another_process_writes_the_probes_of_the_disks_and_ends_with_each_supervisor() {
