@@ -42,7 +42,7 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{self, Config, Source};
-use crate::jvm::started;
+use crate::jvm::{former, started};
 use crate::machine::node_config;
 use crate::report::ask;
 use crate::runtime::child::Request;
@@ -441,7 +441,10 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Child => child::child(),
         Command::ProbeDisks => child::probe_disks(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
-        Command::Sweep { now } => with_config(&line.source, |config| stop::sweep(&config, now)),
+        Command::Sweep { now } => match former::for_stop(&line.source.resolve(), &line.source.tag()) {
+            Ok(config) => stop::sweep(&config, now),
+            Err(errors) => fail(Exit::BadConfig, &errors.to_string()),
+        },
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),
         Command::Restart(_) => fail(Exit::Usage, &help::use_systemctl("restart")),
         Command::Reload(_) => fail(Exit::Usage, &help::use_systemctl("reload")),

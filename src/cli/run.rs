@@ -110,7 +110,7 @@ fn was_ready(config: &Config) -> bool {
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
 /// succeed. Otherwise returns `exit`.
 fn keep_jvms(source: &SourceArgs, obstacle: Obstacle, exit: Exit) -> Exit {
-    match runtime::keep_orphans_running(&source.tag(), obstacle, &successor_check(source, None)) {
+    match runtime::keep_orphans_running(&source.resolve(), &source.tag(), obstacle, &successor_check(source, None)) {
         OrphansEnd::NoOrphans => await_mount(source).unwrap_or(exit),
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,

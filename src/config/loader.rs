@@ -50,6 +50,11 @@ pub fn load_texts(texts: &Texts, present: &Origin) -> Result<Config, ConfigError
     present.with_texts(texts, secret)
 }
 
+/// As [`load`], as if the files had the stored `texts`.
+pub fn load_stored(source: &Source, texts: &Texts) -> Result<Config, ConfigError> {
+    read(&texts.files, source.node.as_deref(), &source.host_names).map(with_secrets)
+}
+
 /// Whether the files describe a KRaft cluster, but have no `[cluster] id`.
 pub fn lacks_cluster_id(source: &Source) -> bool {
     files(source).is_ok_and(|files| lacks_id(&files) == Some(true))

@@ -15,11 +15,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Texts, load_texts};
+use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::{self, HostRoot};
+use crate::machine::node_config::{in_phase, load_in_phase};
 use crate::machine::node_release::release_text;
-use crate::machine::proc::NODE_TAG;
+use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::plan::{Plan, ServiceSpec, make};
@@ -71,6 +72,16 @@ impl Record {
         changes.extend(has_other_release.then_some(Change::Release));
         may_go_back(&changes).then_some(former)
     }
+}
+
+/// The configuration with which to stop the JVMs that have `node_tag`: that of the files, or while those are invalid,
+/// one with which a JVM was ready. Blocks.
+pub fn for_stop(source: &Source, node_tag: &str) -> Result<Config, ConfigError> {
+    load_in_phase(source).or_else(|error| {
+        let recorded = |state_dir: &PathBuf| Role::ALL.into_iter().rev().find_map(|role| Record::read(state_dir, role));
+        let record = tagged_state_dirs(node_tag).iter().find_map(recorded);
+        record.and_then(|record| load_stored(source, &record.texts).and_then(in_phase).ok()).ok_or(error)
+    })
 }
 
 fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {

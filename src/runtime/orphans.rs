@@ -21,8 +21,8 @@ use tokio::net::unix::pipe;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout};
 
-use crate::config::secret_values;
-use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, sweep};
+use crate::config::{Config, Source, secret_values};
+use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, former, orphan_leaders, sweep};
 use crate::logs::{Framer, Lines, LogRecord, QUIET, RecordHandler, readable};
 use crate::machine::node_lock::{NodeLock, mark_stop, unmark_stop};
 use crate::machine::proc::tagged_state_dirs;
@@ -39,7 +39,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the
 /// history.
 const START_INTERVAL: Duration = Duration::from_secs(300);
-/// The grace period of each JVM: the default of `[stop] grace`, because the configured value cannot be read.
+/// The grace period of each JVM: the default of `[stop] grace`, if the configured value cannot be read.
 const GRACE: Duration = Duration::from_secs(300);
 /// Bytes per read.
 const CHUNK: usize = 16 * 1024;
@@ -72,13 +72,14 @@ struct Orphans {
 
 /// Keeps reading the output of the running JVMs of the node `node_tag`, until `check` reports that the next supervisor
 /// can start, or until a stop is requested.
-pub fn keep_orphans_running(node_tag: &str, obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
+pub fn keep_orphans_running(source: &Source, node_tag: &str, obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
     let orphans: Vec<Orphans> = tagged_state_dirs(node_tag).into_iter().filter_map(find_orphans).collect();
     if orphans.is_empty() {
         return OrphansEnd::NoOrphans;
     }
+    let config = former::for_stop(source, node_tag).ok();
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(wait_for_config(&orphans, obstacle, check)),
+        Ok(runtime) => runtime.block_on(wait_for_config(&orphans, config.as_ref(), obstacle, check)),
         Err(_) => OrphansEnd::NoOrphans, // the process exits as if no JVM were running
     }
 }
@@ -91,7 +92,12 @@ fn find_orphans(state_dir: PathBuf) -> Option<Orphans> {
     Some(Orphans { state_dir, _lock: lock })
 }
 
-async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &SuccessorCheck) -> OrphansEnd {
+async fn wait_for_config(
+    orphans: &[Orphans],
+    config: Option<&Config>,
+    obstacle: Obstacle,
+    check: &SuccessorCheck,
+) -> OrphansEnd {
     let Ok(mut signals) = Signals::listen() else { return OrphansEnd::NoOrphans };
     let (until, status, interval) = match obstacle {
         Obstacle::Configuration => (
@@ -124,7 +130,7 @@ async fn wait_for_config(orphans: &[Orphans], obstacle: Obstacle, check: &Succes
         tokio::select! {
             request = signals.next() => if let SignalRequest::Stop(cause) = request {
                 print_stderr(&format!("kafka-node: stop requested by {cause}"));
-                return OrphansEnd::Stopped(stop(orphans).await);
+                return OrphansEnd::Stopped(stop(orphans, config).await);
             },
             () = sleep(interval) => {
                 let check = Arc::clone(check);
@@ -201,11 +207,16 @@ impl RecordHandler for OrphanOutput {
 
 /// Stops the running JVMs, Kafka first. If this process is killed too, the stop flag lets the sweep of the systemd unit
 /// continue the stop.
-async fn stop(orphans: &[Orphans]) -> bool {
+async fn stop(orphans: &[Orphans], config: Option<&Config>) -> bool {
     let mut clean = true;
     for Orphans { state_dir, .. } in orphans {
         let _ = mark_stop(state_dir);
-        let report: SweepReport = sweep(state_dir, GRACE).await;
+        if let Some(config) = config.filter(|config| config.paths.state_dir == *state_dir)
+            && let Err(warning) = orphan_leaders::move_leaders(config).await
+        {
+            print_stderr(&format!("kafka-node: {warning}"));
+        }
+        let report: SweepReport = sweep(state_dir, config.map_or(GRACE, |config| config.stop.grace)).await;
         print_stderr(&report.to_string());
         clean &= report.is_clean();
         if report.is_clean() {

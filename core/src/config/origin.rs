@@ -43,7 +43,7 @@ pub struct Origin {
 /// What is stored of an [`Origin`]: nothing from a secret file or a credential.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Texts {
-    pub(super) files: Vec<(String, String)>,
+    pub files: Vec<(String, String)>,
     pub(super) members: Option<Vec<String>>,
 }
 

@@ -219,10 +219,44 @@ fn a_broker_keeps_its_own_controlled_shutdown_unless_kafka_node_has_access() {
     }
 }
 
+fn sweep(node: &mut Node) {
+    let (said, errors, code) = node.cli(&["sweep", "--now"]);
+    assert!(code == 0 && !said.contains("before other brokers"), "{said}{errors}");
+}
+
+/// Breaks the file of a node whose broker was ready with it.
+fn mistype(node: &Node) {
+    let file = node.path("kafka-node.toml");
+    let text = fs::read_to_string(&file).expect("the configuration");
+    let record = serde_json::json!({ "texts": { "files": [[file, text]] }, "release": "4.4.0" });
+    fs::write(node.path("state/kafka.ready"), record.to_string()).expect("written");
+    fs::write(file, text + "[oops").expect("written");
+}
+
 #[test]
 fn the_sweep_moves_the_leaders_before_it_stops_a_broker() {
+    assert_leaders_move_first(244, sweep);
+}
+
+#[test]
+fn a_stop_with_an_invalid_file_moves_the_leaders_too() {
+    assert_leaders_move_first(238, |node| {
+        mistype(node);
+        node.run();
+        until("the orphans", || node.log().contains("unsupervised").then_some(()), || node.log());
+        node.terminate();
+        assert_eq!(node.end(), 0, "{}", node.log());
+    });
+    assert_leaders_move_first(241, |node| {
+        mistype(node);
+        sweep(node);
+    });
+}
+
+/// `stop` ends a broker whose supervisor has crashed.
+fn assert_leaders_move_first(number: u8, stop: fn(&mut Node)) {
     const EPOCH: i64 = 0x1a;
-    let mut node = kraft_node(244, "['kafka', 'controller']", "combined = true");
+    let mut node = kraft_node(number, "['kafka', 'controller']", "combined = true");
     fs::write(node.path("run/start-empty"), "").expect("written");
     node.run();
     let status = node.status_with("started", |status| runs(status, "kafka"));
@@ -237,7 +271,8 @@ fn the_sweep_moves_the_leaders_before_it_stops_a_broker() {
     let record = fs::read_to_string(&file).expect("the record");
     fs::write(&file, record.replace("role=kafka", &format!("role=kafka session={EPOCH:#x}"))).expect("written");
 
-    let (listener, (sender, heartbeats)) = (TcpListener::bind("127.0.34.245:9093").expect("a port"), mpsc::channel());
+    let (listener, (sender, heartbeats)) =
+        (TcpListener::bind(format!("127.0.34.{}:9093", number + 1)).expect("a port"), mpsc::channel());
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let mut request = [0; 4096];
@@ -253,8 +288,8 @@ fn the_sweep_moves_the_leaders_before_it_stops_a_broker() {
             let _ = stream.write_all(&[&head[..], &body].concat());
         }
     });
-    let (said, errors, code) = node.cli(&["sweep", "--now"]);
-    assert!(code == 0 && !is_running(pid) && !said.contains("before other brokers"), "{said}{errors}");
+    stop(&mut node);
+    assert!(!is_running(pid));
     let (request, is_recorded, ran) = heartbeats.try_recv().expect("a heartbeat");
     let wants_shutdown = [&EPOCH.to_be_bytes()[..], &[0; 8], &[0, 1, 0]].concat();
     assert!(request.ends_with(&wants_shutdown) && is_recorded && ran, "{request:?} {is_recorded} {ran}");
