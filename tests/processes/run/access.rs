@@ -199,10 +199,11 @@ fn a_broker_keeps_its_own_controlled_shutdown_unless_kafka_node_has_access() {
         (161, "['kafka', 'controller']", Some(NOT_LEADER), AUTHORIZER, false),
         (164, "['kafka', 'controller']", None, AUTHORIZER, true),
         (167, "['kafka', 'controller']", None, "", false),
+        (247, "['kafka', 'controller']", Some(NOT_LEADER), "kafka.log4j = '/etc/passwd'\n", true),
     ] {
         let mut node = kraft_node(number, roles, "combined = true");
-        let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
-        fs::write(node.path("kafka-node.toml"), text + more).expect("written");
+        fs::create_dir(node.path("conf.d")).expect("made");
+        fs::write(node.path("conf.d/more.toml"), more).expect("written");
         if let Some(code) = reply {
             (1..=2).for_each(|offset| serve(number + offset, 9093, code));
         }

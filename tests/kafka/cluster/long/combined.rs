@@ -110,8 +110,12 @@ fn combined_nodes_form_a_dynamic_quorum_and_outlive_a_crash_a_lost_disk_and_a_lo
     stop_all_cleanly(&mut bed, &[1]);
     bed.until(3, "in a quorum of two", START, ready);
     [2, 3].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
+    let text = fs::read_to_string(bed.config()).expect("the configuration");
+    fs::write(bed.config(), text.replace(".81.2", ".81.12").replace(".81.3", ".81.13")).expect("new addresses");
     bed.start(1);
     bed.until(1, "running without a quorum", START, |s| waits_for(s, "quorum") && pid_of(s, "kafka").is_some());
+    bed.until(1, "naming the cause", START, |s| waits_for(s, "voter-addresses"));
+    bed.until_printed(1, "check", "voter-addresses");
     bed.terminate(1);
     ends_cleanly(&mut bed, 1, SystemTime::now());
     assert!(bed.log_text(1).contains("has not opened its logs"), "{}", bed.story(1));
