@@ -286,9 +286,8 @@ impl Node {
     }
 
     /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.
-    fn report(&mut self, answer: oneshot::Sender<StatusReport>) {
+    fn report(&mut self, view: NodeView, answer: oneshot::Sender<StatusReport>) {
         self.reporter.update_troubles(self.children.troubles());
-        let view = self.view(self.reporter.clock.now());
         let mut report = self.reporter.report(&view);
         report.node.kafka_release = self.facts.current(self.main_jvm()).kafka_release;
         let peers =

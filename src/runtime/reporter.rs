@@ -78,8 +78,10 @@ impl Reporter {
         let reader = child.clone();
         tokio::spawn(http::serve(listen, sender.clone(), journal.clone(), Box::new(move || reader.read_cluster())));
         tokio::spawn(control.serve(sender));
+        // The ticks stay in step with the probes, so that an idle node wakes up once for both.
+        let clock = Clock::start();
         let mut tick = interval(HEARTBEAT);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let variables = plan.services.iter().flat_map(|service| &service.environment);
         let tag = variables.filter(|(key, _)| key == NODE_TAG).map(|(_, tag)| tag.clone()).next();
         let identity = NodeReport {
@@ -94,7 +96,7 @@ impl Reporter {
         };
         Ok(Reporter {
             identity,
-            clock: Clock::start(),
+            clock,
             child,
             journal,
             history,

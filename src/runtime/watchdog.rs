@@ -78,9 +78,15 @@ impl WatchdogState {
         self.intervention_file.save(self.interventions.clone());
     }
 
+    pub(super) fn is_off(&self) -> bool {
+        !self.switches.all_off().is_empty()
+    }
+
     /// Stores what has changed or expired. Returns the event for the supervisor, if it does not know the result yet.
     pub(super) fn poll(&mut self) -> Option<Event> {
-        self.switches.expire(&wall_clock());
+        if self.is_off() {
+            self.switches.expire(&wall_clock());
+        }
         if self.switches != self.saved {
             self.save();
         }

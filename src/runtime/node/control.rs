@@ -18,13 +18,13 @@ impl Node {
     /// Answers a request from the control socket. The client may have disconnected.
     pub(super) fn answer(&mut self, request: ControlRequest) {
         match request {
-            ControlRequest::Status(answer) => self.report(answer),
+            ControlRequest::Status(answer) => self.report(self.view(self.reporter.clock.now()), answer),
             ControlRequest::Metrics(answer) => {
+                let view = self.view(self.reporter.clock.now());
                 if !self.supervisor.is_stopping() {
-                    let view = self.supervisor.view(self.reporter.clock.now());
                     self.safety.refresh(&view, self.plan.config.nodes.len(), &self.reporter.child);
                 }
-                self.report(answer);
+                self.report(view, answer);
             }
             ControlRequest::Stop { now, uid, answer } => {
                 let cause = StopCause::Command { uid };
