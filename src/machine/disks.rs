@@ -33,7 +33,7 @@ use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
 use crate::model::{DeviceActivity, ProcessState};
-use crate::supervisor::policy::PROGRESS_BYTES;
+use crate::supervisor::policy::{DISK_AGAIN, PROGRESS_BYTES};
 
 use super::background::{Worker, spawn};
 use super::deadline::Deadline;
@@ -94,6 +94,7 @@ struct Directory {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Step {
     Begun,
+    /// Only if it differs from that of the last write: each report wakes a thread of the supervisor.
     Device(u64),
     Ended,
 }
@@ -202,9 +203,12 @@ impl Disks {
             Step::Device(device) => directory.device = Some(device),
             Step::Ended => {
                 let took = directory.requested.map_or(Duration::ZERO, |at| at.elapsed());
-                let until = Deadline::after((took * REST_FACTOR).min(LONGEST_REST));
-                let rest = directory.device.and_then(machine.completed_writes).map(|completed| (until, completed));
+                let pause = (took * REST_FACTOR).min(LONGEST_REST);
+                // A shorter rest is over before the next probe.
+                let completed = directory.device.filter(|_| pause >= DISK_AGAIN).and_then(machine.completed_writes);
+                let rest = completed.map(|completed| (Deadline::after(pause), completed));
                 *directory = Directory { device: directory.device, rest, ..Directory::default() };
+                drop(state); // or the probe would wake up only to wait for the lock
                 self.0.1.notify_all();
             }
         }
@@ -282,15 +286,20 @@ fn answer(
     write: fn(&Path) -> io::Result<()>,
 ) {
     let replies = Arc::new(Mutex::new(replies));
-    let mut workers = BTreeMap::<PathBuf, Worker>::new();
+    let mut workers = BTreeMap::<PathBuf, (Worker, Arc<Mutex<Option<u64>>>)>::new();
     for path in requests.lines().map_while(|line| serde_json::from_str::<PathBuf>(&line.ok()?).ok()) {
-        let (replies, worker) = (Arc::clone(&replies), workers.entry(path.clone()).or_default());
+        let (worker, reported) = workers.entry(path.clone()).or_default();
+        let (replies, reported) = (Arc::clone(&replies), Arc::clone(reported));
         worker.spawn(move || {
             let report =
                 |step| drop(send(&mut *replies.lock().unwrap_or_else(PoisonError::into_inner), &(&path, step)));
             report(Step::Begun);
             // Before the write, so that the very first one can be told from a stall.
-            let _ = device(&path).map(|device| report(Step::Device(device)));
+            if let Ok(device) = device(&path)
+                && reported.lock().unwrap_or_else(PoisonError::into_inner).replace(device) != Some(device)
+            {
+                report(Step::Device(device));
+            }
             let _ = write(&path);
             report(Step::Ended);
         });
@@ -382,6 +391,17 @@ mod tests {
         assert_eq!(disks.probe_on(WORKING, &used, AMPLE), []);
         assert_eq!(fs::read(dir.path().join(PROBE_FILE)).unwrap(), CONTENT);
         assert_eq!(disks.finish(SHORT), Ok(()));
+    }
+
+    #[test]
+    fn a_device_is_reported_again_only_if_another_one_is_mounted() {
+        static LOOKS: AtomicU64 = AtomicU64::new(0);
+        let (ours, theirs) = UnixStream::pair().unwrap();
+        let device = |_: &Path| Ok(LOOKS.fetch_add(1, Ordering::SeqCst) / 2);
+        answer("\"/data\"\n".repeat(3).as_bytes(), theirs, device, |_| Ok(()));
+        let step = |line: io::Result<String>| serde_json::from_str::<(PathBuf, Step)>(&line.unwrap()).unwrap().1;
+        let steps = Vec::from_iter(BufReader::new(ours).lines().map(step));
+        assert_eq!(format!("{steps:?}"), "[Begun, Device(0), Ended, Begun, Ended, Begun, Device(1), Ended]");
     }
 
     #[test]
