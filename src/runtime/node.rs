@@ -277,6 +277,7 @@ impl Node {
             // The supervisor must know the switch before it acts on the other documents.
             self.watchdog.follow(*ask, shared);
             self.follow_switches();
+            self.probes.maintain_topics(self.watchdog.is_off());
             self.applied.follow(shared.is_applied);
             for (severity, text) in self.damaged.update(&shared.damaged) {
                 self.reporter.log(severity, None, text);

@@ -24,7 +24,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::Store;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::empty_member::{EmptyMember, Format};
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
@@ -308,6 +308,13 @@ impl Probes {
             change: Arc::clone(&self.change),
             awaited_turn: Arc::clone(&self.awaited_turn),
             last_holder: Arc::clone(&self.last_holder),
+        }
+    }
+
+    /// Starts [`Store::maintain`], if the shared documents are in a topic.
+    pub(super) fn maintain_topics(&self, is_watchdog_off: bool) {
+        if let Some(store) = self.topic.clone() {
+            tokio::spawn(async move { store.maintain(is_watchdog_off, REQUEST_TIMEOUT).await });
         }
     }
 

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
+use crate::cluster::store::{Store, StoreError};
 use crate::cluster::watch::questions::OTHER_REPLY;
 use crate::config::Config;
 use crate::machine::node_release::{chosen_file, chosen_release};
@@ -238,10 +238,6 @@ impl SharedDocuments {
             let sent = request.send(store, &self.plan.config, self.identity.as_deref(), TOPIC_LIMIT);
             let reply = timeout(PROBE_LIMIT, sent).await.map_err(|_| "no response in time".to_owned())?;
             self.child.remember(store.brokers());
-            if matches!(reply, Ok(SharedReply::State(SharedOutcome::Seen(_)))) {
-                let store = Arc::clone(store);
-                tokio::spawn(async move { store.maintain(REQUEST_TIMEOUT).await });
-            }
             return reply;
         }
         let life = self.identity.as_ref().map(|identity| identity.life.clone()).unwrap_or_default();

@@ -241,7 +241,12 @@ async fn documents_are_shared_in_a_topic() {
         Some(levels.topic).filter(|stored| stored.get("segment.bytes").map(String::as_str) == segment)
     };
     until("no segment.bytes", async || stored(None).await).await;
-    one.maintain(LIMIT).await;
+    // The broker learns of changes in their order, so this later one shows that there was none before.
+    one.maintain(true, LIMIT).await;
+    let later = Alteration { resource: resource.clone(), values: [("flush.ms", Some("7".to_owned()))].into() };
+    BrokerClient::new("127.0.61.1:9092".into()).alter(&[later], LIMIT).await.expect("changed");
+    until("no segment.bytes while the watchdog is off", async || stored(None).await?.remove("flush.ms")).await;
+    one.maintain(false, LIMIT).await;
     let corrected = until("small segments", async || stored(Some("1048576")).await).await;
     assert_eq!([&corrected["delete.retention.ms"], &corrected["flush.messages"]], ["5", "1"]);
 

@@ -226,10 +226,10 @@ impl Store {
     }
 
     /// Corrects the settings of the topic and creates the one for presences, within `limit`, if it is time to look at
-    /// them again. Only a supervisor does this.
-    pub async fn maintain(&self, limit: Duration) {
+    /// them again. Only a supervisor does this. While its watchdog is off, it only logs what it would do.
+    pub async fn maintain(&self, is_watchdog_off: bool, limit: Duration) {
         if let Store::Topic(topic) = self {
-            topic.maintain(limit).await;
+            topic.maintain(is_watchdog_off, limit).await;
         }
     }
 

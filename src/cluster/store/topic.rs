@@ -60,8 +60,8 @@ pub struct Topic {
     route: Box<Route>,
     documents: Box<Log<Claims>>,
     online: Box<Online>,
-    /// When [`Topic::maintain`] next has to look.
-    upkeep: Mutex<Option<Deadline>>,
+    /// When [`Topic::maintain`] next has to look, and whether the watchdog was off at the last look.
+    upkeep: Mutex<Option<(Deadline, bool)>>,
 }
 
 impl From<Claimed> for Document {
@@ -217,18 +217,18 @@ impl Topic {
         Ok(Registered { brokers: leaders.metadata.brokers.into_keys().collect(), online, lock, cluster_stop })
     }
 
-    pub(crate) async fn maintain(&self, limit: Duration) {
+    pub(crate) async fn maintain(&self, is_watchdog_off: bool, limit: Duration) {
         {
             let mut due = lock(&self.upkeep);
-            if !due.is_none_or(Deadline::is_over) {
+            if due.is_some_and(|(next, was_off)| !next.is_over() && was_off == is_watchdog_off) {
                 return;
             }
-            *due = Some(Deadline::after(upkeep::SOON));
+            *due = Some((Deadline::after(upkeep::SOON), is_watchdog_off));
         }
         if let Ok(leaders) = self.find(Deadline::after(limit)).await
-            && let Ok(next) = upkeep::maintain(&leaders).await
+            && let Ok(next) = upkeep::maintain(&leaders, is_watchdog_off).await
         {
-            *lock(&self.upkeep) = Some(Deadline::after(next));
+            *lock(&self.upkeep) = Some((Deadline::after(next), is_watchdog_off));
         }
     }
 

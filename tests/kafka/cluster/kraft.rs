@@ -5,7 +5,7 @@ use std::fs;
 
 use super::bed::{Bed, QUICK, pid_of, waits_for};
 use super::claims::{race, say};
-use super::rest::rest;
+use super::rest::{rest, switch_on};
 use super::{JAVA_17, START, STOP, assert_nothing_left, ready};
 use crate::budget;
 
@@ -32,6 +32,10 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
     budget::take(6, 160);
     let mut bed = bed("127.0.52");
     fs::write(bed.config().with_file_name("conf.d/settle.toml"), "[reboot]\nsettle = \"1s\"\n").expect("a drop-in");
+    for n in NODES {
+        let (is_off, said) = say(&bed, n, &["watchdog", "off", "--because", "a test"]);
+        assert!(is_off, "{said}");
+    }
     bed.start(3);
     let waiting = bed.until(3, "waiting for a quorum", START, |s| waits_for(s, "quorum"));
     assert_eq!(waiting["services"]["kafka"]["state"], "waiting", "{waiting:#}");
@@ -42,6 +46,7 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
         assert_eq!(status["services"]["kafka"]["restarts"], 0, "{status:#}");
         assert_eq!(status["services"]["controller"]["restarts"], 0, "{status:#}");
     }
+    switch_on(&bed);
     let (proven, said) = say(&bed, 1, &["verify"]);
     assert!(proven, "{said}");
     let (_, said) = say(&bed, 1, &["check"]);

@@ -8,6 +8,7 @@ use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::cluster::store::Store;
 
 use super::bed::Bed;
+use super::claims::say;
 use crate::quorum::until;
 
 const LIMIT: Duration = Duration::from_secs(10);
@@ -41,6 +42,17 @@ fn connections(pid: u32) -> BTreeSet<String> {
 fn children(pid: u32) -> String {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
     stat.rsplit(')').next().and_then(|fields| fields.split_whitespace().nth(8)).expect("a number").to_owned()
+}
+
+/// Switches the watchdogs on, which have been off from the start. Only then is the topic of the presences created.
+pub fn switch_on(bed: &Bed) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    runtime.block_on(async {
+        let withholds = |n| bed.log_text(n).contains("would create the topic __kafka_node_presence");
+        until("each node withholds the topic", async || (1..=3).all(withholds).then_some(())).await;
+        assert!(leader(PRESENCES).await.is_none());
+    });
+    assert!((1..=3).all(|n| say(bed, n, &["watchdog", "on"]).0));
 }
 
 pub fn rest(bed: &Bed) {

@@ -2,6 +2,7 @@
 //!
 //! Effects: creates topics, and changes their settings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
@@ -67,17 +68,19 @@ async fn create(client: &mut BrokerClient, topic: NewTopic<'_>, deadline: Deadli
 
 /// Adds missing settings, and creates the topic of the presences. Everything works without both. Returns the time until
 /// the next look.
-pub(super) async fn maintain(leaders: &Leaders<'_>) -> Result<Duration, KafkaError> {
+pub(super) async fn maintain(leaders: &Leaders<'_>, is_watchdog_off: bool) -> Result<Duration, KafkaError> {
     let (config, deadline, mut client) = (&leaders.route.config, leaders.deadline, leaders.any());
     let resource = Resource::Topic(TOPIC.to_owned());
     let stored = match client.settings(std::slice::from_ref(&resource), &[], deadline.left()).await {
         Err(error) if error.is_refusal() => return Ok(RARELY),
         levels => levels?.pop().unwrap_or_default().topic,
     };
-    let values = missing(config, &stored);
     // Without any settings, the broker does not know the topic.
-    if !values.is_empty() && !stored.is_empty() {
-        let added = values.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ");
+    let values = if stored.is_empty() { BTreeMap::new() } else { missing(config, &stored) };
+    let added = values.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ");
+    if !values.is_empty() && is_watchdog_off {
+        tracing::info!("the watchdog is off; otherwise kafka-node would add {added} to the topic {TOPIC}");
+    } else if !values.is_empty() {
         let values = values.into_iter().map(|(key, value)| (key, Some(value))).collect();
         match client.alter(&[Alteration { resource, values }], deadline.left()).await {
             Ok(()) => tracing::info!("the topic {TOPIC} now has {added}, so that it stays small"),
@@ -90,7 +93,10 @@ pub(super) async fn maintain(leaders: &Leaders<'_>) -> Result<Duration, KafkaErr
     let documents = leaders.metadata.topics.get(TOPIC).and_then(|topic| topic.partitions.first());
     let replicas = documents.map_or(0, |partition| partition.replicas.len()).min(MAX_REPLICAS);
     // Without followers, a sync delays no other partition.
-    if !leaders.has_presence_topic() && replicas > 1 && may_create_presence_topic(config) {
+    let is_wanted = !leaders.has_presence_topic() && replicas > 1 && may_create_presence_topic(config);
+    if is_wanted && is_watchdog_off {
+        tracing::info!("the watchdog is off; otherwise kafka-node would create the topic {PRESENCE_TOPIC}");
+    } else if is_wanted {
         let configs = [(MIN_IN_SYNC, stored.get(MIN_IN_SYNC).map_or("2", String::as_str))];
         let topic = NewTopic { name: PRESENCE_TOPIC, partitions: 1, replicas: replicas as i16, configs: &configs };
         match create(&mut client, topic, deadline).await {
