@@ -4,6 +4,7 @@
 //! asks only for a few of the broker's own topics, each time for others. Its counts stand while those are unchanged and
 //! the same brokers are up. A look then costs about the same up to 30,000 partitions.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::model::{Fields, Partitions};
@@ -14,11 +15,12 @@ const PARTITIONS_A_LOOK: u32 = 1000;
 const MOST_LOOKS: u32 = 30;
 /// The most partitions in a sample of several topics.
 const SAMPLE: u32 = 500;
+/// An error code from Kafka's `Errors`.
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// What a Metadata reply says about one broker.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Metadata {
-    pub lists_me: bool,
     /// The ids of the brokers that are up, sorted.
     pub brokers: Vec<i32>,
     /// The active controller; -1 if there is none.
@@ -27,6 +29,8 @@ pub(super) struct Metadata {
     pub behind: Vec<(String, i32)>,
     /// The topics of which the broker has a replica, each with its own counts.
     pub topics: Vec<(String, Partitions)>,
+    /// The topics that the broker refuses to describe.
+    pub refused: BTreeSet<String>,
 }
 
 /// The result of the last read of all topics.
@@ -89,14 +93,16 @@ pub(super) fn metadata(reply: &[u8], version: i16, correlation: i32, me: i32) ->
         fields.text("a broker's rack")?;
     }
     parsed.brokers.sort_unstable();
-    parsed.lists_me = parsed.brokers.contains(&me);
     if version >= 2 {
         fields.text("the cluster's id")?;
     }
     parsed.controller = fields.int("the controller's id")?;
     for _ in 0..fields.count("the list of topics")? {
-        fields.short("a topic's error code")?;
+        let code = fields.short("a topic's error code")?;
         let topic = String::from_utf8_lossy(fields.text("a topic's name")?);
+        if code == TOPIC_AUTHORIZATION_FAILED {
+            parsed.refused.insert(topic.to_string());
+        }
         fields.take::<1>("a topic's is_internal flag")?;
         let mut of_topic = Partitions::default();
         for _ in 0..fields.count("the list of partitions")? {

@@ -17,8 +17,9 @@ use tokio::time::timeout;
 use crate::client::connection::connector::{Connector, Target};
 use crate::client::connection::dial::Link;
 use crate::client::connection::wire::{Failure, exchange, request, text};
-use crate::model::{Fields, Hidden};
+use crate::model::Hidden;
 
+use super::census::metadata;
 use super::prober::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 
 /// All releases from 2.0 to 4.4 support this version. Since v4, a Metadata request can forbid the broker to create
@@ -26,8 +27,8 @@ use super::prober::{ALL_TOPICS, DESCRIBE_LOG_DIRS, log_dirs};
 pub(super) const METADATA_BY_NAME: (i16, i16) = (3, 4);
 /// The same limit as for a Metadata reply with all topics.
 const REPLY_CAP: i32 = 32 * 1024 * 1024;
-// An error code from Kafka's `Errors`.
-const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+/// No broker has this id.
+const NO_BROKER: i32 = -1;
 
 /// A topic that does not exist. A client that may describe all topics gets the reply "unknown", every other client is
 /// refused.
@@ -69,7 +70,7 @@ pub(crate) async fn hidden_on(link: &mut Link, replicas: u32) -> Result<Option<H
         None => vec![NONEXISTENT_TOPIC.as_bytes()],
     };
     let answer = exchange(link, &request(METADATA_BY_NAME, 2, &by_name(&names)), REPLY_CAP).await?;
-    let refused = refused(&answer, 2).map_err(Failure::Invalid)?;
+    let refused = metadata(&answer, METADATA_BY_NAME.1, 2, NO_BROKER).map_err(Failure::Invalid)?.refused;
     Ok(match (directories, refused.is_empty()) {
         (Some(_), true) => None,
         (Some(_), false) => Some(Hidden::Topics(refused)),
@@ -86,38 +87,4 @@ pub(super) fn by_name(topics: &[&[u8]]) -> Vec<u8> {
     }
     body.push(0);
     body
-}
-
-/// The topics that the broker refuses to describe, from a complete Metadata reply.
-fn refused(reply: &[u8], correlation: i32) -> Result<BTreeSet<String>, String> {
-    let (mut fields, mut refused) = (Fields::of(reply, correlation)?, BTreeSet::new());
-    fields.int("the throttle time")?;
-    for _ in 0..fields.count("the list of brokers")? {
-        fields.int("a broker's id")?;
-        fields.text("a broker's host")?;
-        fields.int("a broker's port")?;
-        fields.text("a broker's rack")?;
-    }
-    fields.text("the cluster's id")?;
-    fields.int("the controller's id")?;
-    for _ in 0..fields.count("the list of topics")? {
-        let code = fields.short("a topic's error code")?;
-        let topic = fields.text("a topic's name")?;
-        if code == TOPIC_AUTHORIZATION_FAILED {
-            refused.insert(String::from_utf8_lossy(topic).into_owned());
-        }
-        fields.take::<1>("a topic's is_internal flag")?;
-        for _ in 0..fields.count("the list of partitions")? {
-            fields.short("a partition's error code")?;
-            fields.int("a partition's index")?;
-            fields.int("a partition's leader")?;
-            for list in ["the list of replicas", "an ISR"] {
-                for _ in 0..fields.count(list)? {
-                    fields.int(list)?;
-                }
-            }
-        }
-    }
-    fields.end()?;
-    Ok(refused)
 }

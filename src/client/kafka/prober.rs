@@ -108,7 +108,7 @@ impl BrokerProber {
         match timeout(limit, self.liveness()).await {
             Err(_) => BrokerOutcome::TimedOut { accepts: self.accepted },
             Ok(Ok(parsed)) => BrokerOutcome::Responds {
-                lists_itself: parsed.lists_me,
+                lists_itself: parsed.brokers.contains(&self.broker.0),
                 controller: (parsed.controller >= 0).then_some(BrokerId(parsed.controller)),
             },
             Ok(Err(Failure::NoConnection(NoConnection::Refused))) => BrokerOutcome::Refused,
@@ -152,7 +152,7 @@ impl BrokerProber {
         }
         let mut whole = self.metadata(METADATA, &ALL_TOPICS.to_be_bytes(), IN_SYNC_CAP).await?;
         (self.behind, self.hidden) = (std::mem::take(&mut whole.behind), None);
-        Ok(whole.lists_me.then(|| Census::of(whole)))
+        Ok(whole.brokers.contains(&self.broker.0).then(|| Census::of(whole)))
     }
 
     /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return
@@ -218,7 +218,7 @@ impl BrokerProber {
     /// whether the broker lists itself. So assume that it does: the configuration of kafka-node must not stop a broker
     /// that works.
     async fn responds_without_login(&mut self) -> Result<Metadata, Failure> {
-        let responds = Metadata { lists_me: true, controller: -1, ..Metadata::default() };
+        let responds = Metadata { brokers: vec![self.broker.0], controller: -1, ..Metadata::default() };
         let correlation = self.next_correlation();
         let answer = async {
             let mut link = self.connector.connect(&self.address, Target::OwnWithoutLogin).await?;
@@ -379,11 +379,11 @@ mod tests {
         assert_eq!(versions(VERSIONS, ASKED, 3), Ok(Some((0, 9))));
         assert_eq!(versions(VERSIONS, ASKED, 999), Ok(None));
         let of = |reply, me| metadata(reply, 1, ASKED, me).unwrap();
-        let expected = Metadata { lists_me: true, brokers: vec![1, 2, 3], controller: 2, ..Metadata::default() };
+        let expected = Metadata { brokers: vec![1, 2, 3], controller: 2, ..Metadata::default() };
         assert_eq!(of(LIVENESS, 3), expected);
         for (me, leads) in [(1, 0), (3, 2)] {
-            let Metadata { lists_me, brokers, controller, partitions, behind, topics } = of(ALL, me);
-            assert_eq!((lists_me, &brokers, controller), (true, &expected.brokers, 2));
+            let Metadata { brokers, controller, partitions, behind, topics, refused } = of(ALL, me);
+            assert_eq!((&brokers, controller, refused.len()), (&expected.brokers, 2, 0));
             assert_eq!(partitions, Partitions { all: 3, replicas: 3, leads, preferred: 1, ..Partitions::default() });
             assert!(behind.is_empty() && topics.iter().map(|(_, counts)| counts.leads).sum::<u32>() == leads);
         }
@@ -418,7 +418,7 @@ mod tests {
         let seen = seen.partitions;
         assert_eq!((seen.replicas, seen.behind, seen.under_replicated), (3, 1, 0));
         let seen = metadata(ALL, 1, ASKED, 8).unwrap();
-        assert_eq!((seen.lists_me, seen.partitions.replicas, seen.partitions.behind), (false, 0, 0));
+        assert_eq!((seen.brokers.contains(&8), seen.partitions.replicas, seen.partitions.behind), (false, 0, 0));
     }
 
     #[test]
