@@ -106,7 +106,10 @@ impl Log {
     }
 
     fn read(&self, tail: &mut Tail<Claims>) {
-        if !tail.offset().is_some_and(|last| tail.resume(self.from(last))) {
+        if let Some(last) = tail.offset() {
+            tail.resume(self.from(last));
+        }
+        if tail.offset().is_none() {
             tail.extend(self.from(0));
         }
     }
@@ -162,8 +165,9 @@ fn run(log: &mut Log, days: i64, pause: i64) -> i64 {
         // A reader that has missed claims and tombstones knows the document, and keeps nothing else.
         if next % DAY < pause {
             log.read(&mut supervisor);
-            let all: Vec<Entry> = log.from(0).into_iter().map(|(_, entry)| entry).collect();
-            assert_eq!(supervisor.folded.current(ApplyDoc::PATH), Claims::fold(&all).current(ApplyDoc::PATH));
+            let mut fresh = Tail::default();
+            log.read(&mut fresh);
+            assert_eq!(supervisor.folded.current(ApplyDoc::PATH), fresh.folded.current(ApplyDoc::PATH));
             assert_eq!(supervisor.folded.current(ApplyDoc::PATH), writer.folded.current(ApplyDoc::PATH));
             assert_eq!(supervisor.folded.superseded().count(), 0);
         }

@@ -56,13 +56,6 @@ impl Fold for Claims {
 }
 
 impl Claims {
-    /// Finds the current documents. `log` is the whole log, in its order.
-    pub fn fold(log: &[Entry]) -> Claims {
-        let mut claims = Claims::default();
-        log.iter().cloned().for_each(|entry| claims.add(entry));
-        claims
-    }
-
     pub fn current(&self, path: &str) -> Claimed {
         self.current.get(path).cloned().unwrap_or_default()
     }
@@ -95,15 +88,21 @@ mod tests {
         Entry { key: key.to_owned(), value: value.to_owned(), at: 0 }
     }
 
+    fn fold(log: &[Entry]) -> Claims {
+        let mut claims = Claims::default();
+        log.iter().cloned().for_each(|entry| claims.add(entry));
+        claims
+    }
+
     #[test]
     fn the_first_claim_of_a_version_wins_and_superseded_ones_may_be_deleted() {
         let mut log = vec![entry("lock/1/a", "A"), entry("lock/1/b", "B"), entry("roll/1/c", "C"), entry(".now", "")];
-        let claims = Claims::fold(&log);
+        let claims = fold(&log);
         assert_eq!((claims.current("lock").text.as_str(), claims.current("roll").text.as_str()), ("A", "C"));
         assert_eq!(claims.superseded().collect::<Vec<_>>(), ["lock/1/b"]);
         assert_eq!(claims.next("lock", "d", ""), ("lock/2/d".to_owned(), "null".to_owned()));
         log.extend([entry("lock/2/d", "null"), entry("lock/1/b", "")]);
-        let claims = Claims::fold(&log);
+        let claims = fold(&log);
         assert_eq!((claims.current("lock").version, claims.current("lock").text.as_str()), (2, ""));
         assert_eq!(claims.superseded().collect::<Vec<_>>(), ["lock/1/a"]);
         assert!(claims.is_current("lock/2/d") && !claims.is_current("lock/1/a"));
@@ -156,7 +155,7 @@ mod tests {
             for step in steps {
                 match step {
                     Step::Read(who) if writers[who].claim.is_none() => {
-                        let claims = Claims::fold(&log);
+                        let claims = fold(&log);
                         writers[who].turns += 1;
                         let name = format!("{who}.{}", writers[who].turns);
                         let text = format!("{} {name}", claims.current("a").text);
@@ -168,7 +167,7 @@ mod tests {
                     Step::Judge(who) => if let Some((key, value)) = writers[who].claim.clone()
                         && log.iter().any(|entry| entry.key == key)
                     {
-                        if Claims::fold(&log).is_current(&key) {
+                        if fold(&log).is_current(&key) {
                             writers[who].done.push(value.rsplit(' ').next().expect("a name").to_owned());
                         }
                         writers[who].claim = None;
@@ -176,13 +175,13 @@ mod tests {
                     Step::GiveUp(who) => late.extend(writers[who].claim.take()),
                     Step::Arrive => log.extend(late.pop().map(|(key, value)| entry(&key, &value))),
                     Step::Compact => {
-                        let claims = Claims::fold(&log);
+                        let claims = fold(&log);
                         log.retain(|entry| !claims.superseded().any(|key| key == entry.key));
                     }
                     Step::Read(_) => {}
                 }
             }
-            let text = Claims::fold(&log).current("a").text;
+            let text = fold(&log).current("a").text;
             let names: Vec<&str> = text.split_whitespace().collect();
             for name in writers.iter().flat_map(|writer| &writer.done) {
                 prop_assert_eq!(names.iter().filter(|one| *one == name).count(), 1, "{} in {}", name, text);

@@ -38,18 +38,16 @@ impl<F: Fold> Tail<F> {
     }
 
     /// Adds the first `records` of a read that began at [`Tail::offset`]. If they are of another log, it forgets
-    /// everything and returns `false`.
-    pub fn resume(&mut self, records: Vec<(i64, Entry)>) -> bool {
+    /// everything.
+    pub fn resume(&mut self, records: Vec<(i64, Entry)>) {
         let is_last = |(offset, entry): &(i64, Entry)| {
             self.last.as_ref().is_some_and(|last| (last.0, &last.1, last.2) == (*offset, &entry.key, entry.at))
         };
-        let is_same = records.iter().any(is_last);
-        if is_same {
+        if records.iter().any(is_last) {
             self.extend(records);
         } else {
             *self = Tail::default();
         }
-        is_same
     }
 
     /// Adds further records. A broker returns whole batches, so the first ones may be known.
@@ -83,13 +81,14 @@ mod tests {
         let resumed = |records: &[(i64, &str, i64)]| {
             let mut tail = Tail::<String>::default();
             tail.extend(log(&[(0, "a", 10), (1, "b", 11)]));
-            (tail.resume(log(records)), tail.offset(), tail.folded)
+            tail.resume(log(records));
+            (tail.offset(), tail.folded)
         };
-        assert_eq!(resumed(&[(1, "b", 11)]), (true, Some(1), "ab".to_owned()));
-        assert_eq!(resumed(&[(0, "a", 10), (1, "b", 11), (5, "c", 12)]), (true, Some(5), "abc".to_owned()));
+        assert_eq!(resumed(&[(1, "b", 11)]), (Some(1), "ab".to_owned()));
+        assert_eq!(resumed(&[(0, "a", 10), (1, "b", 11), (5, "c", 12)]), (Some(5), "abc".to_owned()));
         let others: [&[_]; 4] = [&[], &[(1, "b", 12)], &[(1, "c", 11)], &[(2, "b", 11)]];
         for records in others {
-            assert_eq!(resumed(records), (false, None, String::new()), "{records:?}");
+            assert_eq!(resumed(records), (None, String::new()), "{records:?}");
         }
     }
 }
