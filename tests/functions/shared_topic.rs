@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use kafka_node::cluster::store::Procedure;
 use kafka_node::cluster::store::claims::Claims;
-use kafka_node::cluster::store::tail::{Entry, Tail};
+use kafka_node::cluster::store::presences::Presences;
+use kafka_node::cluster::store::tail::{Entry, Fold, Tail};
 use kafka_node::cluster::store::topic_settings::{SMALL, may_create_presence_topic, missing, trusts_presence_topic};
 use kafka_node::config::{self, Config};
 use kafka_node::membership::apply::document::{ApplyDoc, Survey};
@@ -234,4 +235,20 @@ fn presences_stay_where_they_are_if_a_new_topic_would_be_open_or_on_a_broker_tha
     let mut leaving = cluster("");
     leaving.nodes[0].leaves = true;
     assert_eq!(judge(leaving), (true, false));
+}
+
+#[test]
+fn the_fallback_partition_is_enough_if_it_lacks_only_nodes_that_are_gone() {
+    let (mut nodes, mut log) = (cluster("").nodes, Presences::default());
+    for node in &nodes[1..] {
+        log.add(Entry { key: node.name.to_string(), value: "{}".to_owned(), at: 0 });
+    }
+    assert!(log.is_complete(&nodes[1..], |_| true));
+    let mut is_enough = |has_broker, is_up, leaves| {
+        (nodes[0].roles.kafka, nodes[0].leaves) = (has_broker, leaves);
+        log.is_complete(&nodes, |broker| is_up || broker != nodes[0].broker)
+    };
+    assert!(is_enough(true, false, false) && is_enough(true, false, true), "a dead broker");
+    assert!(!is_enough(true, true, false) && !is_enough(true, true, true), "its supervisor may use the other log");
+    assert!(!is_enough(false, false, false) && is_enough(false, false, true), "a controller");
 }

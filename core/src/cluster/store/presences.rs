@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::documents::presence::age;
-use crate::model::{Moment, NodeName};
+use crate::config::Node;
+use crate::model::{BrokerId, Moment, NodeName};
 
 use super::tail::{Entry, Fold};
 
@@ -51,16 +52,33 @@ impl Presences {
         self.latest.get(node.as_str()).filter(|entry| age(self.now, entry.at) <= LASTS)
     }
 
-    /// Whether none of `nodes` is missing.
-    pub fn has_all<'a>(&self, mut nodes: impl Iterator<Item = &'a NodeName>) -> bool {
-        nodes.all(|node| self.of(node).is_some())
+    /// Whether this log alone tells which of `nodes` are online. A missing node may write only to the other log, unless
+    /// its broker is down too, or it has none and leaves.
+    pub fn is_complete(&self, nodes: &[Node], is_up: impl Fn(BrokerId) -> bool) -> bool {
+        let mut expected = nodes.iter().filter(|node| if node.roles.kafka { is_up(node.broker) } else { !node.leaves });
+        expected.all(|node| self.of(&node.name).is_some())
     }
+}
 
-    /// The same presences, if this log may have been idle until the last record of `other`.
-    pub fn as_late_as(mut self, other: &Presences) -> Presences {
-        self.now = self.now.max(other.now);
-        self
+/// Gives the two logs the time by which their presences expire, for a supervisor that writes no marker. The fallback
+/// partition may be idle, and so may the other log unless the supervisor's presence `is_written` there.
+pub fn align(own: &mut Presences, fallback: &mut Presences, is_written: bool) {
+    fallback.now = fallback.now.max(own.now);
+    if !is_written {
+        own.now = fallback.now;
     }
+}
+
+/// The last presence of `node`, whose age the next one continues. `fell_back` says whether this process wrote its last
+/// one only to the fallback partition. If not, a record there can be hours old, because nothing expires in an idle log.
+/// A process that has not written yet continues what an earlier one wrote. `own` is `None` if that log is not in use.
+pub fn previous<'a>(
+    own: Option<&'a Presences>,
+    fallback: &'a Presences,
+    fell_back: Option<bool>,
+    node: &NodeName,
+) -> Option<&'a Entry> {
+    if fell_back.unwrap_or(own.is_none()) { fallback.of(node) } else { own?.of(node) }
 }
 
 /// The younger presence of `node` in the two logs, and the time of the last record in its log. Each log has the clock
@@ -164,6 +182,32 @@ mod tests {
             let found = [seen(1, 9), seen(9, 1), seen(30, 31), seen(31, 30), seen(31, 31)];
             assert_eq!(found, ["own", "fallback", "own", "fallback", ""]);
         }
+    }
+
+    #[test]
+    fn a_dead_node_expires_also_in_a_log_that_is_idle_or_takes_no_writes() {
+        let (mut idle, mut busy) = (Presences::default(), Presences::default());
+        write(&mut idle, "a", WELL, 0);
+        write(&mut busy, "b", WELL, 31);
+        let online = |own: &Presences, fallback: &Presences, is_written| {
+            let (mut own, mut fallback) = (own.clone(), fallback.clone());
+            align(&mut own, &mut fallback, is_written);
+            ["a", "b"].map(|node| latest(&own, &fallback, &NodeName::new(node)).is_some())
+        };
+        assert_eq!(online(&busy, &idle, true), [false, true]);
+        assert_eq!(online(&idle, &busy, false), [false, true]);
+        assert_eq!(online(&idle, &busy, true), [true, true], "only the clock of its leader is behind");
+    }
+
+    #[test]
+    fn an_old_copy_does_not_say_for_how_long_a_node_has_been_healthy() {
+        let (mut own, mut fallback) = (Presences::default(), Presences::default());
+        write(&mut fallback, "a", &copy(WELL), 1);
+        write(&mut own, "a", WELL, 9000);
+        let second = |own, fell_back| previous(own, &fallback, fell_back, &NodeName::new("a")).map(|it| it.at / 1000);
+        assert_eq!(second(None, Some(false)), None, "the topic of the presences was deleted, or is denied");
+        assert_eq!([None, Some(true)].map(|it| second(None, it)), [Some(1); 2]);
+        assert_eq!([None, Some(false), Some(true)].map(|it| second(Some(&own), it)), [9000, 9000, 1].map(Some));
     }
 
     #[test]

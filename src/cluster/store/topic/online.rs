@@ -10,8 +10,8 @@ use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
 use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::cluster::store::StoreError;
-use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, copy, latest};
-use crate::config::{Config, Node};
+use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, align, copy, latest, previous};
+use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::model::{Moment, NodeName, Presence};
@@ -39,8 +39,8 @@ pub(super) struct Online {
 #[derive(Debug, Default)]
 struct State {
     copies: Copies,
-    /// The last presence went only to the fallback partition.
-    fell_back: bool,
+    /// Whether the last presence went only to the fallback partition; `None` before the first.
+    fell_back: Option<bool>,
     /// The last presence, and when it expires. A log that cannot be read must not reset its age.
     written: Option<(String, Deadline)>,
     denied_until: Option<Deadline>,
@@ -70,13 +70,11 @@ impl Online {
                 read => read.ok(),
             };
         let (has_own, has_fallback) = (own.is_some(), fallback.is_some());
-        let (own, fallback) = (own.unwrap_or_default(), fallback.unwrap_or_default());
-        let is_unusable = !self.has_own(leaders);
+        let (mut own, mut fallback) = (own.unwrap_or_default(), fallback.unwrap_or_default());
+        let usable = self.has_own(leaders).then_some(&own);
         let record = {
             let state = lock(&self.state);
-            // A process that has not written yet continues what an earlier one wrote.
-            let last = if state.fell_back || is_unusable { &fallback } else { &own };
-            let previous = last.of(&me.node).map(|entry| (entry.value.as_str(), entry.at));
+            let previous = previous(usable, &fallback, state.fell_back, &me.node).map(|it| (it.value.as_str(), it.at));
             let remembered = state.written.as_ref().filter(|(_, expires)| !has_own && !expires.is_over());
             let remembered = remembered.and_then(|(record, _)| Some((record.as_str(), since(record)?)));
             identity::presence_record(me, presence, previous.or(remembered))
@@ -94,7 +92,7 @@ impl Online {
         }
         let is_copied = {
             let (mut state, now) = (lock(&self.state), Moment::from_origin(self.origin.elapsed()));
-            (state.fell_back, state.written) = (!is_written, Some((record.clone(), Deadline::after(LASTS))));
+            (state.fell_back, state.written) = (Some(!is_written), Some((record.clone(), Deadline::after(LASTS))));
             let readers = nodes.iter().filter(|node| !node.leaves).map(|node| &node.name);
             is_written && has_fallback && state.copies.are_needed(now, readers, &own, &fallback)
         };
@@ -105,9 +103,7 @@ impl Online {
             // The leader may only be missing on the listener of the kept connections.
             leaders.route.forget();
         }
-        // A log that takes no writes has no time of its own.
-        let own = if is_written { own } else { own.as_late_as(&fallback) };
-        let fallback = fallback.as_late_as(&own);
+        align(&mut own, &mut fallback, is_written);
         let others = nodes.iter().filter(|node| node.name != me.node).filter_map(|node| {
             Some((node.name.clone(), latest(&own, &fallback, &node.name)?.0.value.clone().into_bytes()))
         });
@@ -132,10 +128,8 @@ impl Online {
         };
         let fallback = self.fallback.append(leaders, leaders.deadline, marker, "").await;
         let (nodes, mut online) = (&leaders.route.config.nodes, Vec::new());
-        let is_down = |node: &&Node| node.roles.kafka && !leaders.metadata.brokers.contains_key(&node.broker);
-        let expected = nodes.iter().filter(|node| !is_down(node) && (node.roles.kafka || !node.leaves));
-        // Without the first log it is unknown whether a missing node is offline, unless its broker is down too.
-        let is_complete = fallback.as_ref().is_ok_and(|(log, _)| log.has_all(expected.map(|node| &node.name)));
+        let is_up = |broker| leaders.metadata.brokers.contains_key(&broker);
+        let is_complete = fallback.as_ref().is_ok_and(|(log, _)| log.is_complete(nodes, is_up));
         if let Some(failed) = failed.filter(|_| !is_complete) {
             return Err(failed.into());
         }
