@@ -193,6 +193,19 @@ impl<'a> Cluster<'a> {
         assert!(directories.iter().all(|it| it.partitions.is_empty() == it.path.ends_with("1a")), "{directories:?}");
     }
 
+    /// A copy of a partition with one replica and `min.insync.replicas=2` blocks its writes, so a drain waits.
+    async fn drain_below_min_insync(&mut self) {
+        let mut client = self.client(BrokerId(1));
+        let topic = NewTopic { name: "u", partitions: 1, replicas: 1, configs: &[("min.insync.replicas", "2")] };
+        client.create_topic(&topic, LIMIT).await.expect("a topic");
+        let holder = until("a leader", async || client.partitions("u", LIMIT).await.ok()??.first()?.leader).await;
+        let (mut leader, record) = (self.client(holder), [(vec![1], vec![7])]);
+        until("a write", async || leader.produce("u", 0, &record, LIMIT).await.ok()).await;
+        let drain = Goal { drain: vec![holder], ..Goal::default() };
+        let text = "u-0 cannot move: the topic has fewer replicas";
+        self.drive(&drain, FAST, Mode::Run, |round, _| matches!(round, Round::Waits(why) if why.contains(text))).await;
+    }
+
     async fn forget(&mut self) -> Result<(), String> {
         forget_broker(&self.config, &self.store, LEAVING, &mut self.moving).await
     }
@@ -295,4 +308,5 @@ async fn replicas_move_with_kraft() {
     jvms.push(start(&cluster, 3));
     cluster.observed("a broker with the same id", |it| it.layout.brokers[&LEAVING].is_up).await;
     assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, Settings::new());
+    cluster.drain_below_min_insync().await;
 }

@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         in_sync: replicas.clone(),
         replicas,
     });
-    let layout = Layout { brokers, partitions: partitions.collect() };
+    let layout = Layout { brokers, partitions: partitions.collect(), ..Layout::default() };
     let begun = Instant::now();
     let placement = plan(&layout, &input.goal);
     let seconds = begun.elapsed().as_secs_f64();

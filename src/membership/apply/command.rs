@@ -11,7 +11,7 @@ use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
 use crate::membership::moves;
-use crate::membership::moves::{examine, observe};
+use crate::membership::moves::{examine, observe_for_plan};
 use crate::membership::report::NodeReport;
 use crate::model::{Role, Version};
 use crate::report::ask;
@@ -36,12 +36,9 @@ pub struct RealPlanner<'a> {
 impl Planner for RealPlanner<'_> {
     async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc) -> Result<Planned, Vec<String>> {
         let files = self.config.origin.config().map_err(|error| vec![error.to_string()])?;
-        let (observed, quorum) =
-            tokio::join!(observe(self.config, self.store, CLUSTER_TIMEOUT * 3), self.quorum(&reports));
-        let mut seen = inquiry::read(self.config, self.store, &reports).await;
-        if request.job.is_some() {
-            seen.min_insync = inquiry::min_insync(self.config).await.unwrap_or_default();
-        }
+        let observed = observe_for_plan(self.config, self.store, request.job.is_some(), CLUSTER_TIMEOUT * 3);
+        let (observed, quorum) = tokio::join!(observed, self.quorum(&reports));
+        let seen = inquiry::read(self.config, self.store, &reports).await;
         let running = observed.as_ref().map(moves::running).unwrap_or_default();
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), running, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;

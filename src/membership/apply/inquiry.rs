@@ -9,7 +9,6 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::settings::{Resource, Settings};
-use crate::cluster::safety::snapshot;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
@@ -66,15 +65,6 @@ async fn ask_brokers(seen: &mut Seen, config: &Config, reports: &[NodeReport], w
         seen.topics = topics(&mut client).await;
     }
     Some(())
-}
-
-/// `min.insync.replicas` of each topic that tells it.
-pub async fn min_insync(config: &Config) -> Option<BTreeMap<String, usize>> {
-    let deadline = Deadline::after(CLUSTER_TIMEOUT * 3);
-    let mut client = connect(config, deadline).await.ok()?;
-    let cluster = client.metadata(None, deadline.left()).await.ok()?;
-    let each = snapshot::min_insync(&client, &cluster, deadline).await.into_iter();
-    Some(each.filter_map(|(topic, least)| Some((topic, least.ok()? as usize))).collect())
 }
 
 async fn topics(client: &mut BrokerClient) -> Option<BTreeMap<String, Settings>> {

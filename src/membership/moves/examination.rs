@@ -12,7 +12,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
 use crate::model::Role;
 
-use super::observe::{assignments, read};
+use super::observe::{assignments, read, read_for_plan};
 use super::{Facts, Feasibility, Key, Moving, judge, trial_throttles};
 
 /// The number of topics in one request.
@@ -38,7 +38,7 @@ async fn gather(config: &Config, store: &Store, goal: &Goal, throttle: u64) -> R
         }
         return Ok(facts);
     }
-    let (mut cluster, observed) = read(config, store, None, deadline).await?;
+    let (mut cluster, observed) = read_for_plan(config, store, false, deadline).await?;
     facts.values = cluster.values(config, store, &observed, &BTreeSet::new(), deadline).await?;
     let topics: BTreeSet<_> = observed.layout.partitions.iter().map(|it| Resource::Topic(it.topic.clone())).collect();
     let resources = Vec::from_iter(topics.into_iter().chain((!observed.uses_zookeeper).then_some(Resource::Cluster)));

@@ -7,4 +7,4 @@ mod observe;
 pub use examination::examine;
 pub use kafka_node_core::membership::moves::*;
 pub use mover::{Mover, forget_broker};
-pub use observe::observe;
+pub use observe::{observe, observe_for_plan};

@@ -20,7 +20,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment};
 
-use super::observe::{Cluster, active_controller, read};
+use super::observe::{Cluster, active_controller, read, read_for_plan};
 use super::{Decision, Effect, Key, Meter, Mode, Moving, Observed, Scope, Stalls, decide};
 
 /// The time limit for reading all topics. ZooKeeper has a znode for each partition.
@@ -52,18 +52,21 @@ impl Mover {
         let (mut deadline, topics) = (Deadline::after(WHOLE_CLUSTER), moving.topics());
         let only = Vec::from_iter(topics.iter().copied());
         let limit = if scope == Scope::Whole && moving.has_batch() { Deadline::after(BESIDE_MOVES) } else { deadline };
-        let (cluster, mut observed) =
-            match read(config, store, (scope != Scope::Whole).then_some(&only[..]), limit).await {
-                Ok((cluster, observed)) => (cluster, Observed { scope, ..observed }),
-                // The moves that run need no plan. If the cause lasts, it is reported once they have ended.
-                Err(error) if scope == Scope::Whole && moving.has_batch() => {
-                    tracing::debug!(error, "cannot plan further moves");
-                    deadline = Deadline::after(REQUEST_TIMEOUT);
-                    let (cluster, observed) = read(config, store, Some(&only), deadline).await?;
-                    (cluster, Observed { scope: Scope::Batch, ..observed })
-                }
-                Err(error) => return Err(error),
-            };
+        let seen = match scope {
+            Scope::Whole => read_for_plan(config, store, false, limit).await,
+            Scope::Batch | Scope::Glance => read(config, store, Some(&only), limit).await,
+        };
+        let (cluster, mut observed) = match seen {
+            Ok((cluster, observed)) => (cluster, Observed { scope, ..observed }),
+            // The moves that run need no plan. If the cause lasts, it is reported once they have ended.
+            Err(error) if scope == Scope::Whole && moving.has_batch() => {
+                tracing::debug!(error, "cannot plan further moves");
+                deadline = Deadline::after(REQUEST_TIMEOUT);
+                let (cluster, observed) = read(config, store, Some(&only), deadline).await?;
+                (cluster, Observed { scope: Scope::Batch, ..observed })
+            }
+            Err(error) => return Err(error),
+        };
         let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
         observed.stalled = self.stalls.notice(now, &observed);
         observed.behind = self.stalls.behind(now, &observed);

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use serde::Deserialize;
 
 use crate::client::connection::parallel::in_parallel;
@@ -21,22 +22,59 @@ use crate::client::kafka::settings::{Resource, Settings};
 use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::ZooKeeperError;
 use crate::client::zookeeper::znode::{DELETIONS, read_all};
-use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics};
+use crate::cluster::safety::snapshot::{ask_controller, correct_isrs, hidden_topics, min_insync};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::cluster::watch::unlisted::check_listed;
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
-use crate::membership::placement::{Broker, Directory, Partition, Space};
+use crate::membership::placement::{Broker, Directory, MinInsync, Partition, Space};
 use crate::model::{BrokerId, Role};
 
 use super::{Key, Observed, Values};
 
 /// The `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
+/// The highest version of Produce in Kafka 3.7, which began to cap `min.insync.replicas`.
+const CAPS_SINCE: i16 = 10;
 
 /// Reads the whole cluster, within `limit`.
 pub async fn observe(config: &Config, store: &Store, limit: Duration) -> Result<Observed, String> {
     Ok(read(config, store, None, Deadline::after(limit)).await?.1)
+}
+
+/// As [`observe`], with `min.insync.replicas` if a plan depends on it, or if it is `shown`.
+pub async fn observe_for_plan(
+    config: &Config,
+    store: &Store,
+    shown: bool,
+    limit: Duration,
+) -> Result<Observed, String> {
+    Ok(read_for_plan(config, store, shown, Deadline::after(limit)).await?.1)
+}
+
+pub(super) async fn read_for_plan(
+    config: &Config,
+    store: &Store,
+    shown: bool,
+    deadline: Deadline,
+) -> Result<(Cluster, Observed), String> {
+    let (mut cluster, mut observed) = read(config, store, None, deadline).await?;
+    let answer =
+        cluster.client.call((ApiKey::ApiVersions, 0, 0), deadline.left(), &ApiVersionsRequest::default()).await;
+    let answer: ApiVersionsResponse = answer.map_err(|error| error.to_string())?;
+    let MinInsync { is_capped, topics } = &mut observed.layout.min_insync;
+    *is_capped = answer.api_keys.iter().any(|it| it.api_key == ApiKey::Produce as i16 && it.max_version >= CAPS_SINCE);
+    if *is_capped || shown {
+        for (topic, least) in min_insync(&cluster.client, &cluster.metadata, deadline).await {
+            match least {
+                Ok(least) => _ = topics.insert(topic, least as usize),
+                // A topic that was deleted meanwhile must not hold up the plan.
+                Err(error) if error.is(Reason::UnknownTopicOrPartition) => _ = topics.insert(topic, 1),
+                Err(error) => tracing::debug!(%error, topic, "cannot read min.insync.replicas"),
+            }
+        }
+    }
+    Ok((cluster, observed))
 }
 
 /// A connection to one broker, and the addresses of the others.
@@ -98,8 +136,8 @@ pub(super) async fn read(
 
     let uses_zookeeper = config.uses_zookeeper();
     let mut observed = Observed { reassignments, uses_zookeeper, can_cordon, refuses_cordoned, ..Observed::default() };
-    for (name, topic) in std::mem::take(&mut metadata.topics) {
-        observed.layout.partitions.extend(topic.partitions.into_iter().map(|it| Partition {
+    for (name, topic) in &mut metadata.topics {
+        observed.layout.partitions.extend(std::mem::take(&mut topic.partitions).into_iter().map(|it| Partition {
             topic: name.clone(),
             index: it.index,
             bytes: 0,

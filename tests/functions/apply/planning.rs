@@ -91,7 +91,7 @@ impl Case {
         };
         let up = Broker { is_up: true, ..Broker::default() };
         let brokers = self.config.nodes_with(Role::Kafka).map(|node| (node.broker, up.clone())).collect();
-        self.known.layout = Ok(Layout { brokers, partitions: (0..12).map(partition).collect() });
+        self.known.layout = Ok(Layout { brokers, partitions: (0..12).map(partition).collect(), ..Layout::default() });
         self
     }
 

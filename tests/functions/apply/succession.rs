@@ -92,7 +92,7 @@ fn a_stray_partition_does_not_make_automation_restart_its_broker_again() {
     let after = |partitions| {
         let directories = vec![Directory { path: "/b".to_owned(), partitions, ..Directory::default() }];
         let brokers = [(BrokerId(1), Broker { is_up: true, directories, ..Broker::default() })].into();
-        let reason = kept_directory(&Layout { brokers, partitions: Vec::new() }, &[(BrokerId(1), "/b".to_owned())]);
+        let reason = kept_directory(&Layout { brokers, ..Layout::default() }, &[(BrokerId(1), "/b".to_owned())]);
         let mut last = change(&[restart(&["/b"])]);
         last.stop(&NodeName::new("n1"), &reason.expect("it runs").expect("it is kept"));
         successions(last, None)[0]

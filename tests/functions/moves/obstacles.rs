@@ -203,3 +203,21 @@ fn a_batch_has_only_as_many_topics_as_the_document_has_room_for() {
     assert_waits(rounds.nth(3).expect("a round"), "the throttled replicas of topic t00 do not fit");
     assert_eq!(world.stuck(Mode::Abort), Round::Done);
 }
+
+#[test]
+fn a_drain_waits_while_a_copy_would_block_a_partition_unless_its_broker_is_dead() {
+    let mut world = World::new(2, MIB);
+    world.cluster.layout.min_insync.is_capped = true;
+    world.cluster.layout.min_insync.topics.insert("t".to_owned(), 3);
+    let mut dead = world.clone();
+    assert_waits(world.stuck(Mode::Run), "t-0, t-1 cannot move: the topic has fewer replicas");
+    assert!(!world.cluster.is_reassigning());
+    world.cluster.layout.min_insync.topics.insert("t".to_owned(), 2);
+    assert_eq!(world.settle(Mode::Run), Round::Done);
+
+    dead.set_up(4, false);
+    for it in &mut dead.cluster.layout.partitions {
+        (it.leader, it.in_sync) = (Some(it.replicas[1]), vec![it.replicas[1]]);
+    }
+    assert_eq!(dead.settle(Mode::Run), Round::Done);
+}

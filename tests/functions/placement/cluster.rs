@@ -31,7 +31,7 @@ impl Cluster {
     /// Brokers from 1, with unknown space.
     pub fn new(brokers: i32) -> Self {
         let brokers = (1..=brokers).map(|id| (BrokerId(id), Broker { is_up: true, ..Broker::default() })).collect();
-        Cluster { layout: Layout { brokers, partitions: Vec::new() }, ..Cluster::default() }
+        Cluster { layout: Layout { brokers, ..Layout::default() }, ..Cluster::default() }
     }
 
     /// A letter for each broker.

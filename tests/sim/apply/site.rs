@@ -177,8 +177,7 @@ impl World {
         let up = || (0..self.machines.len()).filter(|node| self.cluster.nodes[*node].is_up);
         let brokers = up().map(crate::broker_id).filter(|it| self.cluster.is_up(*it)).map(|it| (it, String::new()));
         let supervisors = up().map(|node| name(node).to_string()).collect();
-        let min_insync = observed.layout.partitions.iter().map(|it| (it.topic.clone(), 1)).collect();
-        let seen = Seen { brokers: brokers.collect(), supervisors, min_insync, ..Seen::default() };
+        let seen = Seen { brokers: brokers.collect(), supervisors, ..Seen::default() };
         let known = Known { reports, quorum, layout: Ok(observed.layout), running, doc, seen };
         let planned = (self.decisions.plan)(&self.config, request, &known)?;
         let stages: Vec<Stage> = planned.stages.iter().map(|(stage, _)| stage.clone()).collect();

@@ -1,20 +1,16 @@
 //! What the planner refuses, notes and shows for a job: work that an operator requests, and that no file describes.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::Config;
 use crate::membership::moves::named;
-use crate::membership::placement::{self, Goal, Job, Layout, Move, Partition, Placement, Topics};
-use crate::model::{BrokerId, Role, Version, size};
-
-use super::planning::Known;
+use crate::membership::placement::{self, Goal, Job, Layout, Move, Partition, Placement};
+use crate::model::{BrokerId, Role, size};
 
 /// The goal of `job`, or `None` for a cluster that is even. `left_empty` are the brokers that get no replicas.
 pub(super) fn goal(
     job: &Job,
     config: &Config,
-    known: &Known,
     layout: &Layout,
     left_empty: &[BrokerId],
     notes: &mut Vec<String>,
@@ -37,9 +33,10 @@ pub(super) fn goal(
         notes.push(format!("{name} is left out: {cause}"));
     }
     let Job::Raise { factor, topics } = job else {
-        goal.checked = check_min_insync(job, known, layout, notes)?;
-        let elects = layout.partitions.iter().any(is_displaced);
-        return Ok(placement::uneven(layout, goal.clone()).or(elects.then_some(goal)));
+        notes.extend(placement::skipped(layout, &goal));
+        // A topic that was not read may be the uneven one, and the plan refuses that.
+        let is_open = layout.partitions.iter().any(|it| is_displaced(it) || layout.min_insync.is_unread(it));
+        return Ok(placement::uneven(layout, goal.clone()).or(is_open.then_some(goal)));
     };
     let all: BTreeSet<&str> = layout.partitions.iter().map(|it| it.topic.as_str()).collect();
     let unknown: BTreeSet<&str> = topics.iter().map(String::as_str).filter(|it| !all.contains(it)).collect();
@@ -56,7 +53,16 @@ pub(super) fn goal(
     if !higher.is_empty() {
         notes.push(format!("these topics keep their higher replication factor: {}", named(higher)));
     }
-    goal.checked = check_min_insync(job, known, layout, notes)?;
+    let is_tight = |it: &&Partition| {
+        let is_meant = it.replicas.len() < *factor && (topics.is_empty() || topics.contains(&it.topic));
+        is_meant && layout.min_insync.topics.get(&it.topic).is_some_and(|least| factor <= least)
+    };
+    let tight: BTreeSet<&str> = layout.partitions.iter().filter(is_tight).map(|it| it.topic.as_str()).collect();
+    if !tight.is_empty() {
+        let text =
+            "min.insync.replicas of these topics needs all replicas, so a broker that is down blocks their writes";
+        notes.push(format!("{text}: {}", named(tight)));
+    }
     Ok(Some(goal))
 }
 
@@ -74,71 +80,6 @@ fn changes<'a>(layout: &'a Layout, placement: &'a Placement) -> impl Iterator<It
         Move::Replicas { partition, to } => Some((&layout.partitions[*partition], &to[..])),
         Move::Directory { .. } => None,
     })
-}
-
-/// The topics that `job` may copy, for [`Goal::checked`]. The mover plans again and again, so this judges each topic
-/// that any plan could choose.
-///
-/// From 3.7 on, Kafka caps `min.insync.replicas` at the number of replicas, and counts one that is still being copied
-/// (`Partition.effectiveMinIsr`). Below that minimum the high watermark stands still (`maybeIncrementLeaderHW`). In
-/// earlier releases a copy changes nothing for such a topic.
-fn check_min_insync(
-    job: &Job,
-    known: &Known,
-    layout: &Layout,
-    notes: &mut Vec<String>,
-) -> Result<Option<Topics>, String> {
-    let (mut blocked, mut tight, mut unread) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    let is_capped = known.reports.iter().any(|report| Version::of(&report.kafka) >= Version::new(&[3, 7]));
-    let is_meant = |it: &&Partition| match job {
-        Job::Raise { factor, topics } => {
-            it.replicas.len() < *factor && (topics.is_empty() || topics.contains(&it.topic))
-        }
-        Job::Balance => is_capped,
-    };
-    let mut sizes = BTreeMap::<&str, u64>::new();
-    for it in layout.partitions.iter().filter(is_meant) {
-        *sizes.entry(it.topic.as_str()).or_default() += it.bytes;
-        let topics = match (known.seen.min_insync.get(&it.topic), job) {
-            (None, _) => &mut unread,
-            (Some(least), _) if is_capped && it.replicas.len() < *least => &mut blocked,
-            (Some(least), Job::Raise { factor, .. }) if factor <= least => &mut tight,
-            (Some(_), _) => continue,
-        };
-        topics.insert(it.topic.as_str());
-    }
-    if !unread.is_empty() {
-        let text = format!("min.insync.replicas of these topics could not be read: {}", named(unread));
-        if is_capped {
-            return Err(format!("{text}; try again; kafka-node needs DescribeConfigs for that"));
-        }
-        notes.push(text);
-    }
-    sizes.retain(|topic, _| !blocked.contains(topic));
-    if !blocked.is_empty() {
-        let text = format!(
-            "these topics have fewer replicas than min.insync.replicas, so during a copy Kafka would block their writes \
-             with acks=all, and their consumers would get no new records: {}; lower that setting to their number of \
-             replicas until the job is done, for example with kafka-configs.sh --alter --topic NAME --add-config \
-             min.insync.replicas=1",
-            named(blocked)
-        );
-        if *job != Job::Balance {
-            return Err(text);
-        }
-        notes.push(format!("not copied: {text}"));
-    }
-    if !tight.is_empty() {
-        let text =
-            "min.insync.replicas of these topics needs all replicas, so a broker that is down blocks their writes";
-        notes.push(format!("{text}: {}", named(tight)));
-    }
-    if is_capped && sizes.len() > Topics::MOST {
-        notes.push(format!("a job copies only the {} largest of these {} topics", Topics::MOST, sizes.len()));
-    }
-    let mut largest_first = Vec::from_iter(sizes);
-    largest_first.sort_by_key(|it| Reverse(it.1));
-    Ok(is_capped.then(|| Topics::of(largest_first.iter().take(Topics::MOST).map(|it| it.0))))
 }
 
 /// The reason of the stage, or `None` if there is nothing to do.

@@ -530,6 +530,7 @@ impl<'a> Planner<'a> {
             Err(error) => return self.refusals.push(format!("cannot plan the moves of replicas: {error}")),
         };
         let placement = self.place(layout, &goal);
+        self.planned.notes.extend(placement::skipped(layout, &goal));
         if placement.moves.is_empty() {
             return;
         }
@@ -624,7 +625,7 @@ impl<'a> Planner<'a> {
         if matches!(job, Job::Raise { factor, .. } if factor + spared.len() > staying) {
             spared = left_empty;
         }
-        let goal = job::goal(job, self.config, known, layout, &spared, notes)?;
+        let goal = job::goal(job, self.config, layout, &spared, notes)?;
         // The brokers that run can be even while another one is down.
         let placement = self.place(layout, goal.as_ref().unwrap_or(&Goal::default()));
         if let Some(goal) = goal.filter(|_| self.refusals.is_empty()) {

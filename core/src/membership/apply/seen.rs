@@ -19,6 +19,4 @@ pub struct Seen {
     pub settings: BTreeMap<BrokerId, Levels>,
     /// What each topic sets about its retention. Read only if the brokers would delete more.
     pub topics: Option<BTreeMap<String, Settings>>,
-    /// `min.insync.replicas` of each topic. Read only for a job.
-    pub min_insync: BTreeMap<String, usize>,
 }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use super::drain::Cause;
 use super::layout::{Broker, Goal, Layout};
 use super::room::Room;
 use crate::model::{BrokerId, MIB};
@@ -24,8 +25,6 @@ pub struct Draft<'a> {
     pub brokers: Vec<Member<'a>>,
     pub replicas: Vec<Vec<usize>>,
     pub is_changed: Vec<bool>,
-    /// Whether the goal allows a job to copy the partition.
-    pub may_copy: Vec<bool>,
     /// The order of the moves.
     pub largest_first: Vec<usize>,
     /// The mean load of the targets after the drain, for each [`Kind`].
@@ -82,7 +81,6 @@ impl<'a> Draft<'a> {
             brokers: ids.into_iter().map(member).collect(),
             replicas,
             is_changed: vec![false; sizes.len()],
-            may_copy: goal.checked.as_ref().map_or_else(|| vec![true; sizes.len()], |it| it.select(&layout.partitions)),
             largest_first: sizes.into_iter().map(|(_, partition)| partition).collect(),
             share: [0; 2],
             leader_share: 0,
@@ -117,6 +115,22 @@ impl<'a> Draft<'a> {
     pub fn has_leader(&self, partition: usize) -> bool {
         let leader = self.layout.partitions[partition].leader;
         self.replicas[partition].iter().any(|&at| Some(self.brokers[at].id) == leader && self.brokers[at].is_up)
+    }
+
+    /// Fails if a new replica could block the partition. Every kind of move between brokers asks this.
+    pub fn check_copy(&self, partition: usize) -> Result<(), Cause> {
+        let (it, min_insync) = (&self.layout.partitions[partition], &self.layout.min_insync);
+        let is_dead = |&at: &usize| self.brokers[at].leaves && !self.brokers[at].is_up;
+        // With too few replicas it is blocked already, and only the move ends that.
+        if self.replicas[partition].iter().any(is_dead) {
+            Ok(())
+        } else if min_insync.is_unread(it) {
+            Err(Cause::Unread)
+        } else if min_insync.is_blocked_by_copy(it) {
+            Err(Cause::MinInsync)
+        } else {
+            Ok(())
+        }
     }
 
     /// The racks that these brokers are known to be in.

@@ -40,6 +40,14 @@ pub enum Cause {
     )]
     Leader,
     #[error(
+        "the topic has fewer replicas than min.insync.replicas, so a copy would block its consumers and its writes \
+         with acks=all; lower that setting to its number of replicas: kafka-configs.sh --alter --topic NAME \
+         --add-config min.insync.replicas=N"
+    )]
+    MinInsync,
+    #[error("min.insync.replicas could not be read; if that lasts, grant kafka-node DescribeConfigs on the topic")]
+    Unread,
+    #[error(
         "no other log directory of broker {0} would keep {KEEP_FREE}% of its disk free; add a disk, or delete data"
     )]
     Directory(BrokerId),
@@ -75,6 +83,7 @@ fn replacements(draft: &Draft<'_>, partition: usize) -> Result<Vec<(usize, usize
     } else if !draft.has_leader(partition) {
         return Err(Cause::Leader);
     }
+    draft.check_copy(partition)?;
     let (known, reachable) = (draft.racks(replicas).len(), draft.racks(&[&kept[..], &targets[..]].concat()).len());
     if reachable < known {
         return Err(Cause::Racks(known));

@@ -61,7 +61,7 @@ pub fn spread(draft: &mut Draft<'_>, kind: Kind, new: &[usize], limit: impl Fn(R
     let (mut offers, mut gains) = (vec![Vec::new(); count], vec![0; count]);
     for &partition in &draft.largest_first {
         let (its_kind, weight) = draft.weight(partition);
-        if its_kind == kind && draft.may_copy[partition] && is_movable(draft, partition) {
+        if its_kind == kind && draft.check_copy(partition).is_ok() && is_movable(draft, partition) {
             let old = draft.replicas[partition].iter().filter(|&&at| !draft.brokers[at].is_new);
             old.for_each(|&at| offers[at].push((weight, partition)));
         }

@@ -1,6 +1,6 @@
 //! What the planner knows of a cluster, what it has to reach, and what it returns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -14,6 +14,27 @@ pub struct Layout {
     pub brokers: BTreeMap<BrokerId, Broker>,
     /// Sorted by topic and index.
     pub partitions: Vec<Partition>,
+    pub min_insync: MinInsync,
+}
+
+/// From 3.7 on, Kafka caps `min.insync.replicas` at the number of replicas, and counts one that is still being copied
+/// (`Partition.effectiveMinIsr`). Below that minimum the high watermark stands still (`maybeIncrementLeaderHW`). So a
+/// copy blocks a partition that has fewer replicas than the setting. In earlier releases it changes nothing for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MinInsync {
+    pub is_capped: bool,
+    /// The setting of each topic for which it was read.
+    pub topics: BTreeMap<String, usize>,
+}
+
+impl MinInsync {
+    pub fn is_blocked_by_copy(&self, partition: &Partition) -> bool {
+        self.is_capped && self.topics.get(&partition.topic).is_some_and(|least| partition.replicas.len() < *least)
+    }
+
+    pub fn is_unread(&self, partition: &Partition) -> bool {
+        self.is_capped && !self.topics.contains_key(&partition.topic)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,34 +106,6 @@ pub struct Goal {
     /// if they were even.
     #[serde(skip_serializing_if = "are_empty")]
     pub fullest_first: [Vec<BrokerId>; 2],
-    /// The only topics that the job may copy. `None` allows all, also those that are created later.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub checked: Option<Topics>,
-}
-
-/// A set of topics. It has a hash of each name, because thousands of names would not fit into the shared document.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Topics(BTreeSet<u32>);
-
-impl Topics {
-    /// How many the shared document has room for.
-    pub const MOST: usize = 8000;
-
-    pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Topics {
-        Topics(names.into_iter().map(hash).collect())
-    }
-
-    /// For each of the `partitions`, whether its topic is in the set.
-    pub(super) fn select(&self, partitions: &[Partition]) -> Vec<bool> {
-        let topics = partitions.chunk_by(|a, b| a.topic == b.topic);
-        topics.flat_map(|all| vec![self.0.contains(&hash(&all[0].topic)); all.len()]).collect()
-    }
-}
-
-/// FNV-1a. It is stored, so it must not change.
-fn hash(name: &str) -> u32 {
-    let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    name.bytes().fold(0x811c_9dc5, step)
 }
 
 fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {
@@ -120,6 +113,11 @@ fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {
 }
 
 impl Goal {
+    /// Whether the plan chooses among all partitions, as for a fill or a balance.
+    pub(super) fn spreads(&self) -> bool {
+        !self.fill.is_empty() || self.job == Some(Job::Balance)
+    }
+
     /// Whether this broker has to lead at the end wherever it is the preferred leader.
     pub fn elects(&self, broker: BrokerId) -> bool {
         self.fill.contains(&broker) || self.job == Some(Job::Balance)

@@ -16,10 +16,10 @@ use std::collections::BTreeSet;
 
 pub use balance::uneven;
 use draft::{Draft, Kind};
-pub use layout::{Broker, Directory, Goal, Job, Layout, Move, Partition, Placement, Space, Topics};
+pub use layout::{Broker, Directory, Goal, Job, Layout, MinInsync, Move, Partition, Placement, Space};
 
-/// The moves that reach `goal`. A fill and a balance take what they can get, so they add nothing
-/// to [`Placement::unplaced`].
+/// The moves that reach `goal`. A fill and a balance take what they can get, so they add to
+/// [`Placement::unplaced`] only what they cannot judge.
 pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
     let mut draft = Draft::new(layout, goal);
     let mut unplaced = drain::Unplaced::new();
@@ -38,6 +38,11 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
             balance::replicas(&mut draft, kind, &goal.fullest_first[kind as usize]);
         }
         balance::leaders(&mut draft);
+    }
+    let unread = (0..layout.partitions.len()).filter(|&at| layout.min_insync.is_unread(&layout.partitions[at]));
+    let unread = Vec::from_iter(unread);
+    if goal.spreads() && !unread.is_empty() {
+        unplaced.insert(drain::Cause::Unread, unread);
     }
 
     let mut placement = Placement { unplaced: drain::sentences(layout, &unplaced), ..Placement::default() };
@@ -67,4 +72,17 @@ pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
         placement.moves.push(Move::Directory { partition, broker, to });
     }
     placement
+}
+
+/// The sentence about the partitions that a fill or a balance leaves where they are, if there are any.
+pub fn skipped(layout: &Layout, goal: &Goal) -> Option<String> {
+    let is_skipped = |&at: &usize| {
+        let it = &layout.partitions[at];
+        layout.min_insync.is_blocked_by_copy(it) && !it.replicas.iter().any(|id| goal.drain.contains(id))
+    };
+    let skipped = Vec::from_iter((0..layout.partitions.len()).filter(is_skipped));
+    if skipped.is_empty() || !goal.spreads() {
+        return None;
+    }
+    drain::sentences(layout, &[(drain::Cause::MinInsync, skipped)].into()).pop()
 }

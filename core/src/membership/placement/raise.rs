@@ -7,7 +7,7 @@ use super::drain::{Cause, Unplaced};
 pub fn replicas(draft: &mut Draft<'_>, factor: usize, topics: &[String], unplaced: &mut Unplaced) {
     for partition in draft.largest_first.clone() {
         let topic = &draft.layout.partitions[partition].topic;
-        let is_meant = draft.may_copy[partition] && (topics.is_empty() || topics.contains(topic));
+        let is_meant = topics.is_empty() || topics.contains(topic);
         if is_meant && draft.replicas[partition].len() < factor {
             match additions(draft, partition, factor) {
                 Ok(added) => added.into_iter().for_each(|to| draft.add(partition, to)),
@@ -28,6 +28,7 @@ fn additions(draft: &Draft<'_>, partition: usize, factor: usize) -> Result<Vec<u
     } else if !draft.has_leader(partition) {
         return Err(Cause::Leader);
     }
+    draft.check_copy(partition)?;
     while replicas.len() < factor {
         let in_rack = |at: usize| replicas.iter().filter(|&&it| brokers[it].rack == brokers[at].rack).count();
         // A full disk or a closed broker in the last unused rack is a reason to refuse: no later job would add that rack.

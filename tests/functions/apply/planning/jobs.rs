@@ -1,21 +1,23 @@
 //! What a job plans, notes and refuses.
 
-use kafka_node::membership::placement::{self, Goal, Job, Move};
+use kafka_node::membership::placement::{Goal, Job, MinInsync};
 
 use super::*;
 
 impl Case {
     fn job(mut self, job: Job) -> Case {
         self.request.job = Some(job);
-        self.with(|known| _ = known.seen.min_insync.insert("orders".to_owned(), 1))
+        self
     }
 
     fn raise(self, factor: usize, topics: &[&str]) -> Case {
         self.job(Job::Raise { factor, topics: topics.iter().map(|it| (*it).to_owned()).collect() })
     }
 
-    fn min_insync(self, least: usize) -> Case {
-        self.with(|known| _ = known.seen.min_insync.insert("orders".to_owned(), least))
+    /// `least` is `None` if it could not be read.
+    fn min_insync(self, is_capped: bool, least: Option<usize>) -> Case {
+        let topics = least.map(|least| ("orders".to_owned(), least)).into_iter().collect();
+        self.with(|known| known.layout.as_mut().expect("a layout").min_insync = MinInsync { is_capped, topics })
     }
 
     fn partitions(self, edit: impl Fn(&mut Partition)) -> Case {
@@ -74,46 +76,23 @@ fn a_job_that_cannot_be_done_is_refused() {
 }
 
 #[test]
-fn no_job_blocks_writes_through_min_insync_replicas() {
-    let single = || three_nodes().partitions(|it| it.replicas.truncate(1));
-    single().raise(3, &[]).min_insync(2).is_refused("their consumers would get no new records: orders");
-    single().partitions(|it| it.bytes = 0).raise(3, &[]).min_insync(2).is_refused("acks=all");
-    let balance = || three_nodes().lopsided().job(Job::Balance);
-    assert_eq!(balance().stages().len(), 1);
-    let left_out = balance().min_insync(2).shown();
-    assert!(matches!(&left_out[..], [note] if note.starts_with("not copied: these topics")), "{left_out:?}");
-    assert_eq!(single().all(|it| it.kafka = "3.6.2".to_owned()).raise(3, &[]).min_insync(2).shown().len(), 1);
-    let old = || single().all(|it| it.kafka = "3.6.2".to_owned()).raise(3, &[]);
-    assert!(old().min_insync(3).shown()[0].contains("needs all replicas"));
-    assert!(old().with(|known| known.seen.min_insync.clear()).shown()[0].contains("could not be read"));
-    for case in [single().raise(3, &[]), balance()] {
-        case.with(|known| known.seen.min_insync.clear()).is_refused("could not be read: orders");
+fn no_copy_blocks_a_partition_through_min_insync_replicas() {
+    let required: [fn() -> Case; 2] = [leaving_broker, || three_nodes().raise(3, &[])];
+    let chosen: [fn() -> Case; 2] = [new_broker, || three_nodes().lopsided().job(Job::Balance)];
+    for case in required {
+        case().min_insync(true, Some(3)).is_refused("--add-config min.insync.replicas=N");
+        assert_eq!(case().min_insync(true, Some(2)).stages(), case().stages());
     }
-}
-
-#[test]
-fn a_later_plan_copies_no_topic_that_was_not_checked() {
-    for job in [Job::Balance, Job::Raise { factor: 2, topics: Vec::new() }] {
-        let case = three_nodes().lopsided().job(job);
-        let (goal, mut layout) = (case.goal(), case.known.layout.unwrap());
-        let last = layout.partitions[11].clone();
-        layout.partitions.extend((0..12).map(|index| Partition { topic: "new".to_owned(), index, ..last.clone() }));
-        let moves = placement::plan(&layout, &goal).moves;
-        let is_old = |it: &Move| matches!(it, Move::Replicas { partition, .. } if *partition < 12);
-        assert!(!moves.is_empty() && moves.iter().all(is_old), "{moves:?}");
+    for case in chosen {
+        let Planned { stages, notes, .. } = case().min_insync(true, Some(3)).planned();
+        assert!(!stages.iter().any(|it| it.0.moves_replicas()), "{stages:?}");
+        assert!(matches!(&notes[..], [it] if it.contains("9 more cannot move: the topic has fewer")), "{notes:?}");
     }
-}
-
-#[test]
-fn the_shared_document_keeps_every_checked_topic() {
-    use kafka_node::cluster::documents::json;
-    use kafka_node::membership::placement::{Goal, Topics};
-
-    let names = Vec::from_iter((0..Topics::MOST).map(|number| format!("topic-{number}")));
-    let goal = Goal { checked: Some(Topics::of(names.iter().map(String::as_str))), ..Goal::default() };
-    let stored = json::render(&goal);
-    assert!(stored.len() < json::MAX_SIZE / 4, "{} bytes", stored.len());
-    assert!(json::parse::<Goal>(stored.as_bytes(), "the goal").is_ok_and(|read| read == goal));
+    for case in required.into_iter().chain(chosen) {
+        case().min_insync(true, None).is_refused("min.insync.replicas could not be read");
+        assert_eq!(case().min_insync(false, Some(3)).stages(), case().stages());
+    }
+    assert!(three_nodes().raise(3, &[]).min_insync(false, Some(3)).shown()[0].contains("needs all replicas"));
 }
 
 #[test]
