@@ -35,7 +35,7 @@ pub(super) fn goal(
     let Job::Raise { factor, topics } = job else {
         notes.extend(placement::skipped(layout, &goal));
         // A topic that was not read may be the uneven one, and the plan refuses that.
-        let is_open = layout.partitions.iter().any(|it| is_displaced(it) || layout.min_insync.is_unread(it));
+        let is_open = layout.partitions.iter().any(|it| layout.is_displaced(it) || layout.min_insync.is_unread(it));
         return Ok(placement::uneven(layout, goal.clone()).or(is_open.then_some(goal)));
     };
     let all: BTreeSet<&str> = layout.partitions.iter().map(|it| it.topic.as_str()).collect();
@@ -64,14 +64,6 @@ pub(super) fn goal(
         notes.push(format!("{text}: {}", named(tight)));
     }
     Ok(Some(goal))
-}
-
-/// Whether the preferred leader could lead, but does not.
-fn is_displaced(partition: &Partition) -> bool {
-    partition
-        .replicas
-        .first()
-        .is_some_and(|first| partition.in_sync.contains(first) && partition.leader != Some(*first))
 }
 
 /// Each partition whose list of replicas changes, with its new list.

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::hindrance::Cause;
+use super::portion::keep_within;
 use super::selection::{Lane, lanes};
 use super::{Observed, PartitionId, Transfer};
 
@@ -71,13 +72,7 @@ impl Congestion {
 
     /// Removes the moves from `pending` that exceed a limit, after the `running` ones and those before them.
     pub fn keep_limits(&self, pending: &mut Vec<&Transfer>, running: &[&Transfer], observed: &Observed) {
-        let mut counts = BTreeMap::<Lane, usize>::new();
-        running.iter().flat_map(|it| lanes(it, observed)).for_each(|(lane, _)| *counts.entry(lane).or_default() += 1);
-        pending.retain(|transfer| {
-            let own = lanes(transfer, observed);
-            let fits = own.iter().all(|(lane, _)| self.allows(*lane, counts.get(lane).unwrap_or(&0) + 1));
-            own.into_iter().filter(|_| fits).for_each(|(lane, _)| *counts.entry(lane).or_default() += 1);
-            fits
-        });
+        let uses = |it: &Transfer| lanes(it, observed).into_iter().map(|(lane, _)| lane).collect();
+        keep_within(pending, running, uses, |lane, moves| self.allows(lane, moves));
     }
 }

@@ -321,7 +321,8 @@ impl Decider<'_> {
             self.cancel(&cancelled, &in_phase(Phase::Obsolete));
         }
         let is_displaced = |it: &&Transfer| {
-            matches!(it, Transfer::Replicas { .. }) && it.partition(observed).is_some_and(|it| self.is_displaced(it))
+            matches!(it, Transfer::Replicas { .. })
+                && it.partition(observed).is_some_and(|it| observed.layout.is_displaced(it))
         };
         // A glance cannot remove a throttle, so it leaves such a move to the first round that can.
         let (held, complete): (Vec<_>, Vec<_>) =
@@ -521,14 +522,8 @@ impl Decider<'_> {
         is_open
     }
 
-    /// Whether the preferred leader could lead, but does not.
-    fn is_displaced(&self, it: &Partition) -> bool {
-        let can_lead = |first: &BrokerId| it.in_sync.contains(first) && self.observed.is_up(*first);
-        it.replicas.first().is_some_and(|first| can_lead(first) && it.leader != Some(*first))
-    }
-
     fn elect(&mut self, partitions: Vec<&Partition>) {
-        let displaced = partitions.into_iter().filter(|it| self.is_displaced(it)).take(MOST_ELECTIONS);
+        let displaced = partitions.into_iter().filter(|it| self.observed.layout.is_displaced(it)).take(MOST_ELECTIONS);
         let displaced = Vec::from_iter(displaced.map(|it| ((it.topic.clone(), it.index), it.replicas[0])));
         self.actions.extend((!displaced.is_empty()).then_some(Effect::Elect(displaced)));
     }

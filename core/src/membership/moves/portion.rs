@@ -35,17 +35,27 @@ pub(super) fn portion<'a>(
     observed: &Observed,
     is_ready: impl Fn(&Transfer) -> bool,
 ) -> Vec<&'a Transfer> {
-    let mut counts = BTreeMap::<(BrokerId, Part), usize>::new();
-    running.iter().flat_map(|it| parts(it, observed)).for_each(|part| *counts.entry(part).or_default() += 1);
-    let mut starts = pending.to_vec();
-    starts.retain(|transfer| {
-        let parts = parts(transfer, observed);
-        let starts = parts.iter().all(|it| counts.get(it).is_none_or(|count| *count < it.1.most(observed)))
-            && is_ready(transfer);
-        parts.into_iter().filter(|_| starts).for_each(|part| *counts.entry(part).or_default() += 1);
-        starts
-    });
+    let mut starts = Vec::from_iter(pending.iter().copied().filter(|it| is_ready(it)));
+    keep_within(&mut starts, running, |it| parts(it, observed), |(_, part), moves| moves <= part.most(observed));
     starts
+}
+
+/// Removes the moves from `pending` that exceed a limit, after the `running` ones and those before them. A move counts
+/// once for each thing that it `uses`.
+pub(super) fn keep_within<T: Copy + Ord>(
+    pending: &mut Vec<&Transfer>,
+    running: &[&Transfer],
+    uses: impl Fn(&Transfer) -> Vec<T>,
+    allows: impl Fn(T, usize) -> bool,
+) {
+    let mut counts = BTreeMap::<T, usize>::new();
+    running.iter().flat_map(|it| uses(it)).for_each(|it| *counts.entry(it).or_default() += 1);
+    pending.retain(|transfer| {
+        let used = uses(transfer);
+        let fits = used.iter().all(|it| allows(*it, counts.get(it).unwrap_or(&0) + 1));
+        used.into_iter().filter(|_| fits).for_each(|it| *counts.entry(it).or_default() += 1);
+        fits
+    });
 }
 
 /// The `waiting` moves that are throttled in advance: one portion, first those that lack nothing else.

@@ -17,6 +17,14 @@ pub struct Layout {
     pub min_insync: MinInsync,
 }
 
+impl Layout {
+    /// Whether the preferred leader could lead, but does not.
+    pub(crate) fn is_displaced(&self, it: &Partition) -> bool {
+        let can_lead = |id: &BrokerId| it.in_sync.contains(id) && self.brokers.get(id).is_some_and(|it| it.is_up);
+        it.replicas.first().is_some_and(|first| can_lead(first) && it.leader != Some(*first))
+    }
+}
+
 /// From 3.7 on, Kafka caps `min.insync.replicas` at the number of replicas, and counts one that is still being copied
 /// (`Partition.effectiveMinIsr`). Below that minimum the high watermark stands still (`maybeIncrementLeaderHW`). So a
 /// copy blocks a partition that has fewer replicas than the setting. In earlier releases it changes nothing for it.
