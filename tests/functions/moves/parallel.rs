@@ -161,13 +161,16 @@ fn a_broker_takes_part_in_a_hundred_moves_and_inherits_fifty_leaders_at_a_time()
 }
 
 #[test]
-fn a_glance_starts_the_next_portion_without_a_write_or_a_setting() {
-    let mut world = World::new(300, 0);
+fn glances_start_a_whole_batch_of_empty_partitions_without_a_write_or_a_setting() {
+    let mut world = World::new(400, 0);
     world.start();
-    world.copy();
     let (saves, values) = (world.saves, world.values.clone());
     world.cluster.scope = Scope::Glance;
-    world.start();
+    for _ in 0..8 {
+        world.copy();
+        world.round(Mode::Run);
+    }
+    assert_eq!(world.replicas().iter().filter(|it| it.contains(&BrokerId(4))).count(), 0);
     assert_eq!((world.saves, &world.values), (saves, &values));
 }
 

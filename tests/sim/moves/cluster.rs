@@ -10,8 +10,8 @@ use kafka_node_core::membership::placement::{Broker, Directory, Partition, Space
 use kafka_node_core::model::BrokerId;
 use kafka_node_core::model::settings::Resource;
 
-/// One request to a real cluster moved 2,700 empty partitions to one broker in 49 s.
-pub const CREATION: Duration = Duration::from_millis(18);
+/// One request to a real cluster moved 1,100 empty partitions to one broker in 11.9 s.
+pub const CREATION: Duration = Duration::from_millis(11);
 /// From the creation of a log to its first records (`replica.fetch.wait.max.ms`).
 const FIRST_FETCH: Duration = Duration::from_millis(500);
 const ELECTION: Duration = Duration::from_millis(15);

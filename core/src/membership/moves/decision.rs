@@ -457,7 +457,12 @@ impl Decider<'_> {
         let busy = [running, &starting[..]].concat();
         let due = portion(&waiting, &busy, observed, |_| true);
         let listed = next_portion(&waiting, &due, observed, is_ready);
-        let unlisted = waiting.iter().filter(|it| matches!(it, Transfer::Replicas { .. }) && !listed.contains(it));
+        // A whole batch of the others is copied in a second, so they have no traffic that could use up a throttle.
+        // Once listed, they start without a further write.
+        let has_records = |it: &Transfer| it.bytes_left(observed) > throttle / MOST_MOVES as u64;
+        let unlisted = waiting
+            .iter()
+            .filter(|it| matches!(it, Transfer::Replicas { .. }) && has_records(it) && !listed.contains(it));
         self.unlisted = unlisted.map(|it| it.id().clone()).collect();
 
         let since_start = &mut self.next.memory.since_start;
