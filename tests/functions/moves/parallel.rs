@@ -289,3 +289,10 @@ fn what_a_new_plan_finds_is_no_progress() {
     }
     assert_eq!(world.moving.progress.map(|it| (it.bytes_left, it.rate)), Some((5500 * MIB, Some(0))));
 }
+
+#[test]
+fn one_read_of_all_topics_serves_hundreds_of_the_last_elections() {
+    let mut world = World { goal: Goal { fill: ids(&[4]), ..Goal::default() }, ..World::new(500, 0) };
+    world.cluster.layout.partitions.iter_mut().for_each(|it| it.leader = Some(it.replicas[1]));
+    assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Done]);
+}

@@ -25,6 +25,8 @@ use super::{Key, Moving, Observed, PartitionId, Scope, Transfer, Values};
 
 /// Elections take place a few at a time, so their number limits the length of a round.
 const MOST_ELECTIONS: usize = 52;
+/// The same for the elections after the last move. Each such round reads all topics, and only a pause waits for it.
+const MOST_LAST_ELECTIONS: usize = 10 * MOST_ELECTIONS;
 /// Until a copy ends. Each change of a leader can stall a copy.
 const MOST_RESTARTS: u8 = 5;
 /// How many rounds after a start may be quick because moves are about to end.
@@ -173,7 +175,7 @@ impl Decider<'_> {
             return;
         }
         let of_new = |it: &&Partition| it.replicas.first().is_some_and(|first| goal.elects(*first));
-        self.elect(observed.layout.partitions.iter().filter(of_new).collect());
+        self.elect(observed.layout.partitions.iter().filter(of_new).collect(), MOST_LAST_ELECTIONS);
         if !unplaced.is_empty() {
             self.waits = Some(unplaced.join("; "));
         } else if self.next.later.0 > 0 {
@@ -333,7 +335,7 @@ impl Decider<'_> {
             let ended = [in_phase(Phase::Complete), in_phase(Phase::Obsolete)].concat();
             is_open |= self.cancel(&cancelled, &ended);
         } else {
-            self.elect(displaced.iter().filter_map(|transfer| transfer.partition(observed)).collect());
+            self.elect(displaced.iter().filter_map(|transfer| transfer.partition(observed)).collect(), MOST_ELECTIONS);
             let unelected = displaced.get(MOST_ELECTIONS..).unwrap_or_default();
             self.hurries = self.mode == Mode::Run && !(unelected.is_empty() && held.is_empty());
             self.start(&pending, &[&running[..], unelected].concat());
@@ -527,10 +529,11 @@ impl Decider<'_> {
         is_open
     }
 
-    fn elect(&mut self, partitions: Vec<&Partition>) {
-        let displaced = partitions.into_iter().filter(|it| self.observed.layout.is_displaced(it)).take(MOST_ELECTIONS);
+    fn elect(&mut self, partitions: Vec<&Partition>, most: usize) {
+        let displaced = partitions.into_iter().filter(|it| self.observed.layout.is_displaced(it)).take(most);
         let displaced = Vec::from_iter(displaced.map(|it| ((it.topic.clone(), it.index), it.replicas[0])));
-        self.actions.extend((!displaced.is_empty()).then_some(Effect::Elect(displaced)));
+        // The worker renews its claim between two effects.
+        self.actions.extend(displaced.chunks(MOST_ELECTIONS).map(|it| Effect::Elect(it.to_vec())));
     }
 
     /// Sets the progress from what is left of the batch.
