@@ -3,11 +3,13 @@
 //!
 //! Effects: through `Documents` and the `Site`.
 
+use std::collections::BTreeSet;
+
 use crate::cluster::documents::roll::RollDoc;
 use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
 use crate::membership::placement::Goal;
 use crate::membership::report::NodeReport;
-use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
+use crate::model::{BrokerId, Moment, NodeName, RollVerb, Version, WorkTask};
 use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};
 
@@ -58,6 +60,8 @@ pub struct ApplyWorker<'a, D, S> {
     /// The last round of the moves wants the next one soon.
     hurries: bool,
     order: Vec<NodeName>,
+    /// The nodes that were seen with kafka-node 0.4.0 or later.
+    updated: BTreeSet<String>,
 }
 
 impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
@@ -120,8 +124,8 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
 impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
     /// `leaving` are the brokers that leave, or have left.
     pub fn new(documents: &'a D, site: S, tasks: TasksOfDuty, node: NodeName, leaving: Vec<BrokerId>) -> Self {
-        let (beat, moving, unsaved, pace, hurries, order) = Default::default();
-        ApplyWorker { documents, site, tasks, node, leaving, beat, moving, unsaved, pace, hurries, order }
+        let (beat, moving, unsaved, pace, hurries, order, updated) = Default::default();
+        ApplyWorker { documents, site, tasks, node, leaving, beat, moving, unsaved, pace, hurries, order, updated }
     }
 
     /// `None` if the task has given this node another duty.
@@ -193,6 +197,9 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         loop {
             let begun = self.documents.now();
             let scope = self.pace.scope(begun, self.beat.map(|(_, at)| at), mode, &self.moving);
+            if scope == Scope::Whole {
+                self.moving.memory.has_old_worker = self.has_old_worker(change).await;
+            }
             let Decision { effects, moving, round, hurries } =
                 self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
             self.pace.has_looked(scope, begun, self.documents.now());
@@ -211,6 +218,19 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                 return Ok(round);
             }
         }
+    }
+
+    /// Whether kafka-node 0.3.0 could take the work over. A node that is down may return with it. It reads no job.
+    async fn has_old_worker(&mut self, change: &Change) -> bool {
+        let is_doubtful = |updated: &BTreeSet<String>| {
+            change.job().is_none() && change.workers.iter().any(|it| it != self.node.as_str() && !updated.contains(it))
+        };
+        if is_doubtful(&self.updated) {
+            let online = self.documents.online().await.unwrap_or_default();
+            let updated = online.iter().filter(|it| Version::of(&it.seen.version) >= Version::new(&[0, 4]));
+            self.updated.extend(updated.map(|it| it.node.to_string()));
+        }
+        is_doubtful(&self.updated)
     }
 
     /// A node that cannot even read the cluster never gets here, so another one takes over.

@@ -12,7 +12,7 @@ use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
-use super::batch::{MOST_MOVES, Phase, keep_room, set, strays};
+use super::batch::{MOST_MOVES, MOST_MOVES_OF_0_3, Phase, keep_room, set, strays};
 use super::hindrance::Cause;
 use super::pace::{BETWEEN_PLANS, BETWEEN_WRITES};
 use super::portion::{next_portion, portion};
@@ -221,6 +221,9 @@ impl Decider<'_> {
         let load = Load::of(&self.copying, self.observed);
         self.next.memory.chosen =
             choose(&possible, &self.next.batch, load, &self.next.memory.congestion, self.throttle);
+        if self.next.memory.has_old_worker {
+            self.next.memory.chosen.truncate(MOST_MOVES_OF_0_3.saturating_sub(self.next.batch.len()));
+        }
         self.next.has_chosen()
     }
 

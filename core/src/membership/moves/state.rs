@@ -33,6 +33,8 @@ pub struct Moving {
 /// What one round tells the next one of the same process. Another process does without it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
+    /// A node that can take the work over may run kafka-node 0.3.0.
+    pub(crate) has_old_worker: bool,
     /// The moves that join the batch once the settings of their topics have been read. They count as `later`.
     pub(super) chosen: Vec<Transfer>,
     /// The last reassignments that have left the batch.
