@@ -14,7 +14,9 @@ use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::client::kafka::settings::{Alteration, Resource, Settings};
 use kafka_node::cluster::store::Store;
 use kafka_node::config::Config;
-use kafka_node::membership::moves::{Effect, Key, Mode, Mover, Moving, Observed, Pace, Round, forget_broker, observe};
+use kafka_node::membership::moves::{
+    Effect, Key, Mode, Mover, Moving, Observed, Pace, Round, Scope, forget_broker, observe,
+};
 use kafka_node::membership::placement::Goal;
 use kafka_node::model::{BrokerId, Moment};
 
@@ -193,6 +195,16 @@ impl<'a> Cluster<'a> {
         assert!(directories.iter().all(|it| it.partitions.is_empty() == it.path.ends_with("1a")), "{directories:?}");
     }
 
+    /// The worker has booted with a file that lacks the broker which receives the copies.
+    async fn pause_with_a_wrong_file(&self, fill: &Goal) {
+        let (mut config, mut mover) = (self.config.clone(), Mover::default());
+        config.nodes.retain(|node| node.broker != LEAVING);
+        let look =
+            async || mover.look((&config, &self.store), fill, SLOW, Mode::Pause, &self.moving, Scope::Batch).await.ok();
+        let effects = until("a round", look).await.effects;
+        assert!(!effects.iter().any(|it| matches!(it, Effect::Reassign(_))), "{effects:?}");
+    }
+
     /// A copy of a partition with one replica and `min.insync.replicas=2` blocks its writes, so a drain waits.
     async fn drain_below_min_insync(&mut self) {
         let mut client = self.client(BrokerId(1));
@@ -258,6 +270,7 @@ async fn replicas_move_with_zookeeper() {
     let fill = Goal { fill: vec![LEAVING], ..Goal::default() };
     cluster.drive(&fill, SLOW, Mode::Run, |_, observed| observed.is_reassigning()).await;
     assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await.len(), 2);
+    cluster.pause_with_a_wrong_file(&fill).await;
     drop(jvms.pop());
     cluster.observed("two brokers", |it| !it.layout.brokers[&LEAVING].is_up).await;
     let waits = Round::Waits("broker 3 is down, so its settings cannot be restored yet".to_owned());

@@ -156,7 +156,10 @@ pub(super) async fn read(
         let levels = if can_cordon { client.settings(&own, &keys, deadline.left()).await?.pop() } else { None };
         Ok((directories, levels.and_then(|mut it| it.broker.remove(keys[0]).or(it.file.remove(keys[0])))))
     };
-    for (id, answer) in cluster.ask_each(|id| observed.layout.brokers.contains_key(&id), describe).await? {
+    // Only a plan is limited to the brokers of the configuration. A pause or an abort also runs on a node that has
+    // booted with a wrong file, and must not take a broker for down that the file lacks.
+    let is_wanted = |id| topics.is_some() || observed.layout.brokers.contains_key(&id);
+    for (id, answer) in cluster.ask_each(is_wanted, describe).await? {
         match answer {
             Ok((directories, cordon)) => {
                 let broker = add_broker(&mut observed, id, directories, &cordon.unwrap_or_default());

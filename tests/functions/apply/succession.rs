@@ -109,19 +109,6 @@ fn unfinished_moves_keep_their_throttle() {
     assert_eq!(Request::default().throttle_after(&doc), 50 << 20);
 }
 
-#[test]
-fn a_worker_that_waits_to_end_moves_loads_the_planned_files_unless_the_change_has_not_got_that_far() {
-    let stages = [Stage::Reload { nodes: vec!["n1".to_owned()], servers: None }, Stage::Move { goal: Goal::default() }];
-    let reloads = |done| {
-        let mut change = Change { moving: with_batch(), ..change(&stages) };
-        change.flow.done = done;
-        let tasks = of_duty(&change, &Duty::Halt(Mode::Abort), None, &[]);
-        assert!(matches!(tasks[0], Task::Moves(..)), "a reload that is refused must not hold up the abort");
-        tasks[1] == Task::IfWaiting(Action::SameLoaded)
-    };
-    assert_eq!([reloads(0), reloads(1)], [false, true]);
-}
-
 fn job(state: RollState) -> Change {
     let mut change = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
     change.flow.state = state;

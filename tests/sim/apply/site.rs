@@ -39,7 +39,9 @@ impl Site for Link {
         scope: Scope,
     ) -> Result<Decision, String> {
         let look = |world: &mut World| {
-            let brokers = world.machines[self.node].loaded.brokers();
+            let mut brokers = world.machines[self.node].loaded.brokers();
+            let registered = (0..world.machines.len()).map(crate::broker_id).filter(|it| world.cluster.is_up(*it));
+            brokers.extend(registered.filter(|_| scope != Scope::Whole));
             let (observed, values) =
                 (Observed { scope, ..world.cluster.observe(&brokers) }, world.cluster.values(&brokers));
             Ok((world.decisions.decide)(&observed, &values, goal, throttle, mode, moving))

@@ -517,7 +517,7 @@ impl<'a> Planner<'a> {
         let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.contains(&node.broker));
         let has_drain = self.config.nodes_with(Role::Kafka).any(drains);
         let batch = self.known.doc.change.as_ref().map_or(&[][..], |last| &last.moving.batch);
-        // A node that has booted with a file without a broker takes that one for down, until a new change reloads it.
+        // kafka-node 0.3.0 takes a broker that its loaded file lacks for down, until a new change reloads it.
         let is_overlooked =
             self.config.nodes_with(Role::Kafka).any(|node| holders.contains(&node.broker) && self.is_unknown(node));
         let layout = match layout {

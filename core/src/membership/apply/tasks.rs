@@ -20,8 +20,6 @@ pub enum Task {
     Do(Action),
     /// Stops the change if the action has to wait.
     Require(Action),
-    /// Is done only if the task before it waits or fails, and changes nothing about that round's result.
-    IfWaiting(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),
     /// Writes as the worker if its last write is old. That fails if another process has become the worker.
@@ -95,12 +93,7 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
         Duty::Work(stage) => {
             [guards(change, stage, roll), for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat()
         }
-        Duty::Halt(mode) => {
-            // A worker that has booted with a wrong file may take a broker for down, and wait for its copies.
-            let has_moved = change.flow.stage().is_some_and(Stage::moves_replicas) && change.moving.has_batch();
-            let reload = (has_moved && has_reloaded(change)).then_some(Task::IfWaiting(Action::SameLoaded));
-            [Task::Moves(goal, *mode)].into_iter().chain(reload).chain([Task::Rest]).collect()
-        }
+        Duty::Halt(mode) => vec![Task::Moves(goal, *mode), Task::Rest],
         Duty::FollowOperator if change.flow.is_disobeyed(roll) || change.replaces(roll) => vec![Task::OrderRoll],
         Duty::FollowOperator => vec![Task::FollowRoll],
     }

@@ -93,13 +93,8 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             self.moving = change.moving.clone();
         }
         let mut waits = None;
-        let mut tasks = (self.tasks)(change, &duty, roll, &self.leaving).into_iter().peekable();
-        while let Some(task) = tasks.next() {
-            let round = self.execute(&task, change, roll, outcome).await;
-            if let (Err(_) | Ok(Some(Round::Waits(_))), Some(Task::IfWaiting(action))) = (&round, tasks.peek()) {
-                let _ = self.site.act(action, change, &mut self.moving, outcome).await;
-            }
-            waits = Some(match round? {
+        for task in (self.tasks)(change, &duty, roll, &self.leaving) {
+            waits = Some(match self.execute(&task, change, roll, outcome).await? {
                 Some(Round::Done) => continue,
                 Some(Round::Continues) => None,
                 Some(Round::Waits(reason)) => Some(reason),
@@ -145,7 +140,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                     return Ok(None);
                 }
             }
-            Task::IfWaiting(_) => {}
             Task::Moves(goal, mode) => return self.moves(change, goal, *mode).await.map(Some),
             Task::Renew => self.renew(change).await?,
             Task::Save => self.save(change, |_| {}).await?,
