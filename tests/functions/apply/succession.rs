@@ -109,6 +109,24 @@ fn unfinished_moves_keep_their_throttle() {
     assert_eq!(Request::default().throttle_after(&doc), 50 << 20);
 }
 
+#[test]
+fn inherited_moves_are_cancelled_in_every_stage_that_does_not_continue_them() {
+    let tasks = |stage: Stage, state, roll: Option<RollDoc>| {
+        let mut change = Change { moving: with_batch(), ..change(&[stage]) };
+        change.flow.state = state;
+        let (duty, _) = change.duty(&NodeName::new("n1"), roll.as_ref()).expect("a duty");
+        of_duty(&change, &duty, roll.as_ref(), &[])
+    };
+    let reload = |node: &str| Stage::Reload { nodes: vec![node.to_owned()], servers: None };
+    let (cancel, tend) = ([Task::Moves(Goal::default(), Mode::Abort), Task::Save], Task::Tend(Goal::default()));
+    assert_eq!(tasks(restart(&[]), RollState::Running, Some(roll(RollState::Running))), cancel);
+    assert_eq!(tasks(reload("n2"), RollState::Running, None), cancel);
+    assert_eq!(tasks(reload("n1"), stopped(EDITED), None)[0], cancel[0]);
+    assert!(tasks(reload("n1"), RollState::Running, None).contains(&Task::FinishPart), "its own part comes first");
+    assert!(tasks(Stage::DynamicQuorum, RollState::Running, None).contains(&tend));
+    assert!(!tasks(Stage::Move { goal: Goal::default() }, RollState::Running, None).contains(&tend));
+}
+
 fn job(state: RollState) -> Change {
     let mut change = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
     change.flow.state = state;

@@ -4,7 +4,7 @@
 //! # Invariants
 //! - One process at a time works for the cluster. It may write only while `beat` has the value that it wrote last, and
 //!   it writes before each effect that must be undone later.
-//! - The work of an aborted change goes on until the cluster has none of its throttles.
+//! - The work of an aborted change goes on until the cluster has none of its throttles, also beside the next change.
 //! - kafka-node 0.3.0 cannot read the document while a job has work left. It would take the job for a move that is
 //!   complete, and drop it with its next write.
 
@@ -113,7 +113,7 @@ pub enum Duty<'a> {
     Own(&'a Stage),
     /// This stage, for the cluster.
     Work(&'a Stage),
-    /// Ends the moves after a pause or an abort.
+    /// Ends the moves after a pause or an abort, or those of a change that was replaced.
     Halt(Mode),
     /// Gives the change and its rolling restart the same state, after an operator has changed only one of them, or has
     /// replaced the change.
@@ -294,6 +294,11 @@ impl Change {
     /// What `node` has to do, and for how many seconds the document must not have changed before.
     pub fn duty(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<(Duty<'_>, u64)> {
         let (flow, name) = (&self.flow, node.to_string());
+        let is_due = flow.state == RollState::Running && flow.roll_in_progress(roll).is_none();
+        let has_part = |stage: &Stage| match stage {
+            Stage::Remove { node, .. } => *node == name,
+            _ => stage.own_parts().contains(&name) && !self.parts.done.contains(&name),
+        };
         let duty = match (&flow.state, flow.stage()) {
             _ if flow.admission().is_some() => return None,
             _ if self.replaces(roll) => Duty::FollowOperator,
@@ -304,18 +309,18 @@ impl Change {
             {
                 Duty::Halt(Mode::Pause)
             }
-            (RollState::Running, Some(stage)) if flow.roll_in_progress(roll).is_none() => match stage {
-                Stage::Remove { node, .. } if *node == name => return Some((Duty::Own(stage), 0)),
-                _ if stage.own_parts().is_empty() => Duty::Work(stage),
-                _ => {
-                    let is_due = stage.own_parts().contains(&name) && !self.parts.done.contains(&name);
-                    return is_due.then_some((Duty::Own(stage), 0));
-                }
-            },
+            (_, Some(stage)) if is_due && has_part(stage) => return Some((Duty::Own(stage), 0)),
+            (_, Some(stage)) if is_due && stage.own_parts().is_empty() => Duty::Work(stage),
+            _ if self.has_inherited_moves() => Duty::Halt(Mode::Abort),
             _ => return None,
         };
         let rank = self.workers.iter().position(|worker| *worker == name)? as u64;
         Some((duty, if rank == 0 { 0 } else { TAKEOVER_SECONDS + (rank - 1) * RANK_SECONDS }))
+    }
+
+    /// Whether the change that this one has replaced has left moves, which the next stage does not continue.
+    pub(super) fn has_inherited_moves(&self) -> bool {
+        self.moving.has_batch_or_throttle() && !self.flow.stage().is_some_and(Stage::moves_replicas)
     }
 
     /// Makes `node` the worker and stores `moving`, unless a worker has written since the document had this `beat`.

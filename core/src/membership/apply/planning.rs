@@ -86,7 +86,6 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
     }
     if planner.refusals.is_empty() {
         planner.unlisted_voters();
-        planner.abandoned_batch();
     }
     if let Some(job) = request.job.as_ref().filter(|_| planner.refusals.is_empty()) {
         planner.job(job).map_err(|reason| vec![reason])?;
@@ -586,21 +585,6 @@ impl<'a> Planner<'a> {
             ),
         }));
         placement
-    }
-
-    /// A change inherits the batch and the throttles of a job, and only a stage of moves tends them. But while a broker
-    /// is down or unknown to a node, the batch may never end without the change.
-    fn abandoned_batch(&mut self) {
-        let (known, stages) = (self.known, &self.planned.stages);
-        let has_batch = known.doc.change.as_ref().is_some_and(|last| last.job().is_some() && last.moving.has_batch());
-        let is_sound = |node: &Node| {
-            let broker = known.layout.as_ref().ok().and_then(|layout| layout.brokers.get(&node.broker));
-            node.leaves || (broker.is_some_and(|it| it.is_up) && !self.is_unknown(node))
-        };
-        let is_untended = !stages.is_empty() && !stages.iter().any(|it| matches!(it.0, Stage::Move { .. }));
-        if has_batch && is_untended && self.config.nodes_with(Role::Kafka).all(is_sound) {
-            self.refusals.push(CANCELLING.to_owned());
-        }
     }
 
     /// A job replaces the last change, so nothing may be left of that: `apply --yes` would repeat an aborted one.

@@ -6,7 +6,7 @@
 //! - A worker proves that it still is the worker directly before each effect on the cluster.
 //! - A node is marked and stopped only after it was seen without replicas and vote.
 
-use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::Mode;
 use crate::membership::placement::{Goal, Layout};
 use crate::model::{BrokerId, Role};
@@ -22,6 +22,8 @@ pub enum Task {
     Require(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),
+    /// One round that cancels inherited moves. The next task follows in any case: it may be the repair that they need.
+    Tend(Goal),
     /// Writes as the worker if its last write is old. That fails if another process has become the worker.
     Renew,
     /// The same, whatever the age of the last write.
@@ -91,8 +93,10 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
     match duty {
         Duty::Own(stage) => [guards(change, stage, roll), own_part(stage)].concat(),
         Duty::Work(stage) => {
-            [guards(change, stage, roll), for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat()
+            let tend = Vec::from_iter(change.has_inherited_moves().then(|| Task::Tend(goal.clone())));
+            [guards(change, stage, roll), tend, for_cluster(change, stage, roll, goal), vec![Task::Complete]].concat()
         }
+        Duty::Halt(mode) if change.flow.state == RollState::Running => vec![Task::Moves(goal, *mode), Task::Save],
         Duty::Halt(mode) => vec![Task::Moves(goal, *mode), Task::Rest],
         Duty::FollowOperator if change.flow.is_disobeyed(roll) || change.replaces(roll) => vec![Task::OrderRoll],
         Duty::FollowOperator => vec![Task::FollowRoll],

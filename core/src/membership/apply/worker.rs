@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
 use crate::membership::placement::Goal;
 use crate::membership::report::NodeReport;
@@ -72,7 +72,13 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
     }
 
     fn is_for_all(&self, doc: &ApplyDoc, roll: Option<&RollDoc>, _: &WorkTask) -> bool {
-        !matches!(doc.change.as_ref().and_then(|change| change.duty(&self.node, roll)), Some((Duty::Own(_), _)))
+        let Some(change) = &doc.change else { return true };
+        match change.duty(&self.node, roll) {
+            Some((Duty::Own(_), _)) => false,
+            // Other nodes do their own parts meanwhile.
+            Some((Duty::Halt(_), _)) => change.flow.state != RollState::Running,
+            Some((Duty::Work(_) | Duty::FollowOperator, _)) | None => true,
+        }
     }
 
     async fn round(
@@ -141,6 +147,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                 }
             }
             Task::Moves(goal, mode) => return self.moves(change, goal, *mode).await.map(Some),
+            Task::Tend(goal) => _ = self.moves(change, goal, Mode::Abort).await,
             Task::Renew => self.renew(change).await?,
             Task::Save => self.save(change, |_| {}).await?,
             Task::OrderNodes { nodes, first } => {

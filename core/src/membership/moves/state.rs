@@ -9,7 +9,7 @@ use crate::model::settings::Resource;
 use crate::model::{BrokerId, MoveProgress};
 
 use super::congestion::Congestion;
-use super::{PartitionId, Saved, Scope, Transfer};
+use super::{Key, PartitionId, Saved, Scope, Transfer};
 
 /// The part of the shared document that belongs to the moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +77,11 @@ impl Moving {
             Resource::Broker(_) | Resource::Cluster => None,
         });
         self.batch.iter().chain(&self.memory.chosen).map(|it| it.id().0.as_str()).chain(saved).collect()
+    }
+
+    /// Whether a batch or a throttle is left. The cordon of a broker that leaves outlasts its moves.
+    pub(crate) fn has_batch_or_throttle(&self) -> bool {
+        self.has_batch() || self.saved.iter().any(|it| it.key != Key::Cordon)
     }
 
     /// Whether no batch runs, and no setting of kafka-node is left in the cluster.

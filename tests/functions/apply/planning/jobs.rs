@@ -115,12 +115,10 @@ fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
 }
 
 #[test]
-fn a_change_without_moves_waits_for_the_batch_of_a_job_unless_a_broker_is_down() {
+fn a_change_without_moves_does_not_wait_for_the_batch_of_a_job() {
     let mut aborted = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
     (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
     let case = || three_nodes().with(|known| known.doc.change = Some(aborted.clone()));
-    case().edited().is_refused("still being cancelled");
-    case().on("n3", |report| report.restarts = restart(Role::Kafka)).is_refused("still being cancelled");
     assert_eq!(case().stages(), NOTHING);
-    assert_eq!(case().edited().broker_down(3).stages(), ["reload n1 n2 n3"]);
+    assert_eq!(case().edited().stages(), ["reload n1 n2 n3"]);
 }
