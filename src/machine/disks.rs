@@ -16,9 +16,9 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -29,6 +29,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::fcntl::OFlag;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
@@ -178,7 +179,7 @@ impl Disks {
     /// Starts the child, and a thread that follows it until it has exited.
     fn start(&self, machine: Machine) -> io::Result<UnixStream> {
         let (ours, theirs) = UnixStream::pair()?;
-        let (disks, replies) = (self.clone(), BufReader::new(ours.try_clone()?));
+        let (disks, replies) = (self.clone(), BufReader::new(Polled(ours.try_clone()?)));
         thread::Builder::new().name("disks".to_owned()).spawn(move || {
             let child = (machine.start)(theirs);
             for line in replies.lines().map_while(Result::ok) {
@@ -272,10 +273,21 @@ fn send(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
     to.write_all((serde_json::to_string(message)? + "\n").as_bytes())
 }
 
+/// One end of the connection. A thread that waits in `read` of a Unix socket also wakes up whenever the other end reads.
+struct Polled<F>(F);
+
+impl<F: AsFd> Read for Polled<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // After an error, `read` waits.
+        let _ = poll(&mut [PollFd::new(self.0.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE);
+        Ok(nix::unistd::read(&self.0, buffer)?)
+    }
+}
+
 /// The main function of the child.
 pub fn serve() {
     set_own_name(c"kafka-node-disk");
-    answer(io::stdin().lock(), io::stdout(), |path| Ok(fs::metadata(path)?.dev()), write);
+    answer(BufReader::new(Polled(io::stdin())), io::stdout(), |path| Ok(fs::metadata(path)?.dev()), write);
 }
 
 /// Writes to each directory that is requested. Each directory has a thread.
