@@ -183,10 +183,10 @@ async fn begin(
         let (planned, before) = match command.compare(&request, retries).await? {
             Comparison::Planned(planned, before) => (planned, before),
             Comparison::BehindJob(job, state) => {
-                let note = behind_job(&job, &state);
-                tell(&note);
+                let planned = Planned { notes: vec![behind_job(&job, &state)], ..Planned::default() };
+                tell(&describe(config, None, &planned, 0));
                 idle = if state == RollState::Running || start.dry_run { Exit::Yes } else { Exit::TryLater };
-                break (Planned { notes: vec![note], ..Planned::default() }, None);
+                break (planned, None);
             }
             Comparison::InProgress(change, state) => {
                 let what = if request.job.is_some() { "this job" } else { "the change to this configuration" };

@@ -118,6 +118,13 @@ fn a_job_is_refused_while_a_node_is_too_old_for_it() {
 }
 
 #[test]
+fn a_difference_is_found_during_a_job() {
+    let [same, other] = Schedule::new(World::new(0, REAL)).apply_during_a_job().unwrap();
+    assert_eq!(same, Ok(false));
+    assert!(other.as_ref().is_err_and(|it| it.contains("on node2\" is needed, but the job")), "{other:?}");
+}
+
+#[test]
 fn caught_stopping_a_node_before_its_vote_is_removed() {
     let mut flawed = REAL;
     flawed.plan = |config, request, known| {

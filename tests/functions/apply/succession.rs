@@ -7,7 +7,7 @@ use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, EDITED};
 use kafka_node::membership::apply::planning::Request;
 use kafka_node::membership::apply::stage::Stage;
-use kafka_node::membership::apply::succession::{Succession, behind_job, succession};
+use kafka_node::membership::apply::succession::{Succession, succession};
 use kafka_node::membership::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node::membership::moves::Mode;
 use kafka_node::membership::placement::{Broker, Directory, Goal, Job, Layout};
@@ -135,7 +135,6 @@ fn job(state: RollState) -> Change {
 
 #[test]
 fn automation_leaves_a_job_alone_and_only_the_same_job_joins_it() {
-    assert!(behind_job(&Job::Balance, &RollState::Running).starts_with("nothing was compared, because the job"));
     assert_eq!(successions(job(RollState::Running), None), ["yields", "yields", "refused"]);
     assert_eq!(successions(job(Order::Pause.state("root")), None), ["yields", "yields", "refused"]);
     assert_eq!(successions(job(stopped(EDITED)), None), ["yields", "plans", "plans"]);

@@ -4,10 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::documents::workflow::Order;
 use kafka_node_core::membership::apply::document::ApplyDoc;
 use kafka_node_core::membership::apply::planning::Request;
+use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::apply::worker::ApplyWorker;
-use kafka_node_core::membership::placement::Job;
+use kafka_node_core::membership::placement::{Goal, Job};
 use kafka_node_core::model::{WorkKind, WorkTask};
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
@@ -16,6 +18,7 @@ use kafka_node_core::workflow::worker::{Outcome, Turn, Worker, work};
 
 use crate::invariants::{Broken, hold};
 
+use super::files::Value;
 use super::operator::{Operator, apply};
 use super::process::{Kind, Link, Process};
 use super::world::{Counts, FAULTS, RECOVERY, World, name};
@@ -68,11 +71,33 @@ impl Schedule {
     pub fn ask_for_a_job(mut self, release: &'static str) -> Result<String, Broken> {
         self.world.borrow_mut().calm_down();
         self.world.borrow_mut().release = release;
-        let mut command =
-            apply(&self.world, 0, Kind::Command, &Request { job: Some(Job::Balance), ..Request::default() });
+        Ok(self.finish(Kind::Command, Some(Job::Balance))?.expect_err("a refusal"))
+    }
+
+    /// The results of `apply --yes` during a paused job: before and after a node has come to differ from the same files,
+    /// as with a new secret.
+    pub fn apply_during_a_job(mut self) -> Result<[Result<bool, String>; 2], Broken> {
+        self.world.borrow_mut().calm_down();
+        while self.finish(Kind::Command, None)? != Ok(true) {
+            self.tick()?;
+        }
+        let mut world = self.world.borrow_mut();
+        let flow = world.doc.flow_mut().expect("a change");
+        flow.stages = vec![Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }];
+        (flow.done, flow.state) = (0, Order::Pause.state("root"));
+        world.roll = None;
+        drop(world);
+        let same = self.finish(Kind::Automation, None)?;
+        self.world.borrow_mut().machines[1].loaded.value = Value::Good(9);
+        Ok([same, self.finish(Kind::Automation, None)?])
+    }
+
+    /// Runs one command on the first node to its end.
+    fn finish(&mut self, kind: Kind, job: Option<Job>) -> Result<Result<bool, String>, Broken> {
+        let mut command = apply(&self.world, 0, kind, &Request { job, ..Request::default() });
         loop {
             if let Some(result) = command.run()? {
-                return Ok(result.expect_err("a refusal"));
+                return Ok(result);
             }
             self.tick()?;
         }

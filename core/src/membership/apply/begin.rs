@@ -18,7 +18,7 @@ use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, ques
 use super::document::{ApplyDoc, Change, Parts, Survey};
 use super::planning::{Planned, Request};
 use super::stage::Stage;
-use super::succession::{Succession, succession};
+use super::succession::{Succession, behind_job, succession};
 
 /// How long the nodes may take to answer. Each reads the question within 10 s, and then lets Kafka judge its settings.
 const SURVEY_LIMIT: Duration = Duration::from_secs(90);
@@ -49,7 +49,7 @@ pub struct Command<'a, D, P> {
 pub enum Comparison {
     /// A change to this configuration has been started before, and has this state.
     InProgress(Box<Change>, RollState),
-    /// This job has begun since these files were applied, and has this state. Nothing was compared.
+    /// Nothing differs, but this job is not finished, and has this state.
     BehindJob(Job, RollState),
     Planned(Planned, Box<ApplyDoc>),
 }
@@ -78,10 +78,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
         loop {
             let (before, roll) = read().await?;
             match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
-                (Succession::Yields, Some(last)) => {
-                    let running = last.job().filter(|_| request.fill.is_empty());
-                    let running = running.ok_or_else(|| refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]))?;
-                    return Ok(Comparison::BehindJob(running.clone(), last.flow.state.clone()));
+                (Succession::Yields, _) if !request.fill.is_empty() => {
+                    return Err(refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]));
                 }
                 (Succession::Joins, Some(last)) => return Ok(Comparison::joining(last, roll.as_ref())),
                 (Succession::Refused(error), _) => return Err(error),
@@ -94,18 +92,28 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             }
             let succession = succession(&doc, roll.as_ref(), fingerprint, job, retries);
             match (&succession, &doc.change) {
-                (Succession::Joins | Succession::Yields | Succession::Refused(_), _) => continue,
+                (Succession::Joins | Succession::Refused(_), _) => continue,
                 (Succession::IfCorrected, Some(last)) if !reports.iter().any(|report| report.needs_reload) => {
                     return Ok(Comparison::joining(last, roll.as_ref()));
                 }
                 _ => {}
             }
-            let planned = match self.planner.plan(request, reports, doc.clone()).await {
+            let running = doc.change.as_ref().filter(|_| succession == Succession::Yields);
+            // The planner would take the moves of the job for those of an aborted change.
+            let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
+            let planned = match self.planner.plan(request, reports, known).await {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
                 Err(_) if !read().await?.0.has_same_change(&before) => continue,
                 Err(reasons) => return Err(refused(job, &reasons)),
             };
+            if let Some((running, state)) = running.and_then(|last| Some((last.job()?, &last.flow.state))) {
+                let Some((stage, _)) = planned.stages.first() else {
+                    return Ok(Comparison::BehindJob(running.clone(), state.clone()));
+                };
+                let reason = format!("the step \"{stage}\" is needed, but {}", behind_job(running, state));
+                return Err(refused(job, &[format!("{reason}; wait for its end, or run kafka-node apply abort")]));
+            }
             if !planned.stages.is_empty() {
                 if let Succession::IfEmpty(error) = succession {
                     return Err(error);

@@ -15,7 +15,8 @@ pub enum Succession {
     Plans,
     /// The last change is that to these files: watch it.
     Joins,
-    /// It is a job, and these files were applied before it began: do nothing.
+    /// It is a job, and these files were applied before it began: compare, because the fingerprint hides secrets and
+    /// Java, but change nothing.
     Yields,
     /// It has failed with this fingerprint, which hides secrets: replace it only if a node's files have changed.
     IfCorrected,
@@ -63,10 +64,7 @@ pub fn succession(
     }
 }
 
-/// What a command says that [yields](Succession::Yields). The fingerprint of the files hides secrets and Java.
+/// What a command says that [yields](Succession::Yields).
 pub fn behind_job(job: &Job, state: &RollState) -> String {
-    format!(
-        "nothing was compared, because the job \"{job}\" is not finished ({state}): a new secret or a new Java needs \
-         kafka-node apply after its end; see kafka-node apply status"
-    )
+    format!("the job \"{job}\" is not finished ({state}): see kafka-node apply status")
 }
