@@ -72,7 +72,7 @@ fn a_pause_names_the_copy_that_it_awaits_and_takes_no_silence_for_proof() {
 }
 
 #[test]
-fn a_pause_keeps_a_new_replica_that_stands_in_for_a_dead_one() {
+fn a_pause_and_a_later_change_keep_a_new_replica_that_stands_in_for_a_dead_one() {
     let mut world = World::new(1, MIB).with_zookeeper();
     world.start();
     let (of, from, to) = (("t".to_owned(), 0), ids(&[4, 1, 3]), ids(&[2, 1, 3]));
@@ -83,6 +83,8 @@ fn a_pause_keeps_a_new_replica_that_stands_in_for_a_dead_one() {
     world.set_up(4, false);
     world.break_disk(3);
     assert_waits(world.stuck(Mode::Pause), "t-0 waits for its replica on broker 3: the log directory /z");
+    world.moving.memory.is_inherited = true;
+    assert_waits(world.stuck(Mode::Abort), "t-0 waits for its replica on broker 3: the log directory /z");
     assert!(world.cluster.is_reassigning());
 }
 

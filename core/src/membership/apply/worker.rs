@@ -201,6 +201,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             if scope == Scope::Whole {
                 self.moving.memory.has_old_worker = self.has_old_worker(change).await;
             }
+            self.moving.memory.is_inherited = change.has_inherited_moves() && !change.flow.is_over(None);
             let Decision { effects, moving, round, hurries } =
                 self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
             self.pace.has_looked(scope, begun, self.documents.now());

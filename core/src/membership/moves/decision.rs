@@ -405,16 +405,20 @@ impl Decider<'_> {
         }
     }
 
-    /// Whether to cancel a move that runs. A pause cancels a stuck one, unless the partition needs its new replica.
+    /// Whether to cancel a move that runs. A pause cancels a stuck one. Only an operator's abort cancels one whose new
+    /// replica the partition needs.
     fn gives_up(&self, transfer: &Transfer, mode: Mode) -> bool {
         let observed = self.observed;
         match (mode, transfer, transfer.partition(observed)) {
             (Mode::Pause, Transfer::Directory { broker, .. }, _) => observed.stalled.contains(broker),
-            (Mode::Pause, Transfer::Replicas { from, to, .. }, Some(it)) => {
+            (Mode::Pause | Mode::Abort, Transfer::Replicas { from, to, .. }, Some(it)) => {
                 let in_sync = |brokers: &[BrokerId]| brokers.iter().filter(|id| it.in_sync.contains(id)).count();
                 let is_spare = in_sync(from) >= in_sync(to) && in_sync(from) >= from.len().saturating_sub(1).max(2);
-                let hindrance =
-                    transfer.cannot_end(observed).filter(|_| is_spare || in_sync(&transfer.receivers()) == 0);
+                let is_harmless = is_spare || in_sync(&transfer.receivers()) == 0;
+                if mode == Mode::Abort {
+                    return is_harmless || !self.next.memory.is_inherited;
+                }
+                let hindrance = transfer.cannot_end(observed).filter(|_| is_harmless);
                 hindrance.is_some_and(|it| it.cause != Cause::Silent || observed.behind.contains(&it.broker))
             }
             (mode, ..) => mode == Mode::Abort,

@@ -35,6 +35,8 @@ pub struct Moving {
 pub struct Memory {
     /// A node that can take the work over may run kafka-node 0.3.0.
     pub(crate) has_old_worker: bool,
+    /// The moves are those of a change that was replaced, so no operator has ordered their abort.
+    pub is_inherited: bool,
     /// The moves that join the batch once the settings of their topics have been read. They count as `later`.
     pub(super) chosen: Vec<Transfer>,
     /// The last reassignments that have left the batch.
