@@ -112,6 +112,8 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
         if is_own {
             return Ok(Turn::HandsOver(waits));
         }
+        // Only one obstacle is stored, and that of the stage matters more than that of inherited moves.
+        let waits = waits.filter(|_| !(matches!(duty, Duty::Halt(_)) && change.flow.state == RollState::Running));
         // People should not wait for the first figures.
         match change.moving.progress.is_none() && self.moving.progress.is_some() {
             true => self.save(change, |_| {}).await?,
