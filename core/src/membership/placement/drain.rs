@@ -41,8 +41,8 @@ pub enum Cause {
     Leader,
     #[error(
         "the topic has fewer replicas than min.insync.replicas, so a copy would block its consumers and its writes \
-         with acks=all; lower that setting to its number of replicas: kafka-configs.sh --alter --topic NAME \
-         --add-config min.insync.replicas=N"
+         with acks=all; lower that setting to its number of replicas, and restore it after the moves: \
+         kafka-configs.sh --alter --topic NAME --add-config min.insync.replicas=N"
     )]
     MinInsync,
     #[error("min.insync.replicas could not be read; if that lasts, grant kafka-node DescribeConfigs on the topic")]
