@@ -34,7 +34,7 @@ async fn gather(config: &Config, store: &Store, goal: &Goal, throttle: u64) -> R
     }
     if *goal == Goal::default() {
         if !facts.deleted.is_empty() {
-            facts.observed = read(config, store, Some(&[]), deadline).await?.1;
+            facts.observed = read(config, store, Some(&Moving::default()), deadline).await?.1;
         }
         return Ok(facts);
     }

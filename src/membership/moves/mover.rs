@@ -50,11 +50,10 @@ impl Mover {
         scope: Scope,
     ) -> Result<Decision, String> {
         let (mut deadline, topics) = (Deadline::after(WHOLE_CLUSTER), moving.topics());
-        let only = Vec::from_iter(topics.iter().copied());
         let limit = if scope == Scope::Whole && moving.has_batch() { Deadline::after(BESIDE_MOVES) } else { deadline };
         let seen = match scope {
             Scope::Whole => read_for_plan(config, store, false, limit).await,
-            Scope::Batch | Scope::Glance => read(config, store, Some(&only), limit).await,
+            Scope::Batch | Scope::Glance => read(config, store, Some(moving), limit).await,
         };
         let (cluster, mut observed) = match seen {
             Ok((cluster, observed)) => (cluster, Observed { scope, ..observed }),
@@ -62,7 +61,7 @@ impl Mover {
             Err(error) if scope == Scope::Whole && moving.has_batch() => {
                 tracing::debug!(error, "cannot plan further moves");
                 deadline = Deadline::after(REQUEST_TIMEOUT);
-                let (cluster, observed) = read(config, store, Some(&only), deadline).await?;
+                let (cluster, observed) = read(config, store, Some(moving), deadline).await?;
                 (cluster, Observed { scope: Scope::Batch, ..observed })
             }
             Err(error) => return Err(error),

@@ -30,7 +30,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::placement::{Broker, Directory, MinInsync, Partition, Space};
 use crate::model::{BrokerId, Role};
 
-use super::{Key, Observed, Values};
+use super::{Key, Moving, Observed, Values};
 
 /// The `metadata.version` 4.3-IV0.
 const CORDONS_SINCE: i16 = 30;
@@ -83,13 +83,15 @@ pub(super) struct Cluster {
     pub metadata: ClusterMetadata,
 }
 
-/// Reads the cluster, with only these topics if there is a list.
+/// Reads the cluster, or `only` the topics of these moves.
 pub(super) async fn read(
     config: &Config,
     store: &Store,
-    topics: Option<&[&str]>,
+    only: Option<&Moving>,
     deadline: Deadline,
 ) -> Result<(Cluster, Observed), String> {
+    let topics = only.map(|moving| Vec::from_iter(moving.topics()));
+    let topics = topics.as_deref();
     if config.this_node().loopback_listener().is_some() {
         return Err("kafka-node can log in only to the broker of its own node, so it cannot move replicas; give it a login for a listener that all nodes can reach".to_owned());
     }
@@ -158,7 +160,7 @@ pub(super) async fn read(
     };
     // Only a plan is limited to the brokers of the configuration. A pause or an abort also runs on a node that has
     // booted with a wrong file, and must not take a broker for down that the file lacks.
-    let is_wanted = |id| topics.is_some() || observed.layout.brokers.contains_key(&id);
+    let is_wanted = |id| only.is_some_and(|moving| moving.involves(id)) || observed.layout.brokers.contains_key(&id);
     for (id, answer) in cluster.ask_each(is_wanted, describe).await? {
         match answer {
             Ok((directories, cordon)) => {

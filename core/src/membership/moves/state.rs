@@ -81,6 +81,15 @@ impl Moving {
         self.batch.iter().chain(&self.memory.chosen).map(|it| it.id().0.as_str()).chain(saved).collect()
     }
 
+    /// Whether a move of the batch or a changed setting concerns this broker.
+    pub fn involves(&self, id: BrokerId) -> bool {
+        let moves = |transfer: &Transfer| match transfer {
+            Transfer::Replicas { from, to, .. } => from.contains(&id) || to.contains(&id),
+            Transfer::Directory { broker, .. } => *broker == id,
+        };
+        self.batch.iter().any(moves) || self.saved.iter().any(|it| it.on == Resource::Broker(id))
+    }
+
     /// Whether a batch or a throttle is left. The cordon of a broker that leaves outlasts its moves.
     pub(crate) fn has_batch_or_throttle(&self) -> bool {
         self.has_batch() || self.saved.iter().any(|it| it.key != Key::Cordon)
