@@ -58,12 +58,15 @@ pub(super) async fn read_for_plan(
     shown: bool,
     deadline: Deadline,
 ) -> Result<(Cluster, Observed), String> {
-    let (mut cluster, mut observed) = read(config, store, None, deadline).await?;
-    let answer =
-        cluster.client.call((ApiKey::ApiVersions, 0, 0), deadline.left(), &ApiVersionsRequest::default()).await;
-    let answer: ApiVersionsResponse = answer.map_err(|error| error.to_string())?;
+    let (cluster, mut observed) = read(config, store, None, deadline).await?;
+    let caps = |_, mut client: BrokerClient| async move {
+        let request = ApiVersionsRequest::default();
+        let answer: ApiVersionsResponse = client.call((ApiKey::ApiVersions, 0, 0), deadline.left(), &request).await?;
+        Ok(answer.api_keys.iter().any(|it| it.api_key == ApiKey::Produce as i16 && it.max_version >= CAPS_SINCE))
+    };
+    let answers = cluster.ask_each(|id| observed.layout.brokers.contains_key(&id), caps).await?;
     let MinInsync { is_capped, topics } = &mut observed.layout.min_insync;
-    *is_capped = answer.api_keys.iter().any(|it| it.api_key == ApiKey::Produce as i16 && it.max_version >= CAPS_SINCE);
+    *is_capped = answers.into_iter().any(|(_, caps)| caps.unwrap_or(true));
     if *is_capped || shown {
         for (topic, least) in min_insync(&cluster.client, &cluster.metadata, deadline).await {
             match least {
