@@ -17,7 +17,7 @@ use crate::cluster::safety::snapshot::ask_controller;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
-use crate::membership::placement::Goal;
+use crate::membership::placement::{Goal, MinInsync};
 use crate::model::{BrokerId, Moment};
 
 use super::observe::{Cluster, active_controller, read, read_for_plan};
@@ -34,6 +34,7 @@ pub struct Mover {
     origin: Option<Instant>,
     meter: Meter,
     stalls: Stalls,
+    min_insync: MinInsync,
     /// As the last look has found it.
     cluster: Option<Cluster>,
 }
@@ -66,6 +67,13 @@ impl Mover {
             }
             Err(error) => return Err(error),
         };
+        if observed.scope == Scope::Whole {
+            // A plan without some topics would seem to have no further moves.
+            if moving.has_batch() && !observed.layout.complete_min_insync(&self.min_insync) {
+                observed.scope = Scope::Batch;
+            }
+            self.min_insync.clone_from(&observed.layout.min_insync);
+        }
         let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
         observed.stalled = self.stalls.notice(now, &observed);
         observed.behind = self.stalls.behind(now, &observed);

@@ -18,6 +18,14 @@ pub struct Layout {
 }
 
 impl Layout {
+    /// Adds the `earlier` settings of the topics that were not read in time. Returns whether none is missing then.
+    pub fn complete_min_insync(&mut self, earlier: &MinInsync) -> bool {
+        for (topic, least) in &earlier.topics {
+            self.min_insync.topics.entry(topic.clone()).or_insert(*least);
+        }
+        !self.partitions.iter().any(|it| self.min_insync.is_unread(it))
+    }
+
     /// Whether the preferred leader could lead, but does not.
     pub(crate) fn is_displaced(&self, it: &Partition) -> bool {
         let can_lead = |id: &BrokerId| it.in_sync.contains(id) && self.brokers.get(id).is_some_and(|it| it.is_up);
