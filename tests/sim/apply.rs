@@ -170,7 +170,7 @@ fn caught_changing_a_setting_before_it_is_recorded() {
 
 #[test]
 fn caught_finishing_a_round_after_a_takeover() {
-    expect_caught(Decisions { renews: false, ..REAL }, 298, "a_move_that_copies_has_its_throttle");
+    expect_caught(Decisions { renews: false, ..REAL }, 304, "a_move_that_copies_has_its_throttle");
 }
 
 /// The real tasks, with the first one for which `is_moved` holds at the front.
