@@ -135,6 +135,7 @@ fn builds(task: &Task, given: &[PathBuf]) -> Result<Vec<Build>> {
 
 /// Measures each build at rest as this `part`, and its commands if they are selected. The time without supervisors
 /// follows the first build, so that it is next to both of two builds: JVMs get cheaper as they compile their code.
+/// With the most partitions, where their CPU matters, a single build is therefore measured again afterwards.
 fn at_rest(
     site: &mut Site,
     options: &Options,
@@ -164,7 +165,7 @@ fn at_rest(
                 results.add(site, Part::Commands, &build.name, &figures)?;
             }
         }
-        let Some((part, rates)) = supervised else { continue };
+        let Some((part, mut rates)) = supervised else { continue };
         let without = match alone {
             Some(rates) => rates,
             None => {
@@ -173,6 +174,11 @@ fn at_rest(
                 *alone.insert(rest::measure(&[], &site.jvms()?, time)?.1)
             }
         };
+        if builds.len() == 1 && part == Part::Rest && options.partitions.last() == Some(&site.partitions) {
+            site.supervise(build)?;
+            sleep(Duration::from_secs(options.settle))?;
+            rates.average_jvms(&rest::measure(&site.supervisors(), &site.jvms()?, time)?.1);
+        }
         results.add(site, part, &build.name, &rates.beyond(&without, site.cluster.nodes.len()))?;
     }
     // The cluster cannot grow without supervisors: nothing would read the output of the JVMs.

@@ -60,6 +60,11 @@ impl Counts {
         })
     }
 
+    /// Takes the mean of the JVMs' CPU in these rates and in the `later` ones.
+    pub fn average_jvms(&mut self, later: &Self) {
+        self.jvm_seconds = self.jvm_seconds.midpoint(later.jvm_seconds);
+    }
+
     /// What one of the supervisors adds to the rates `without` any, and the CPU of a node's JVMs in both cases.
     pub fn beyond(&self, without: &Self, nodes: usize) -> Figures {
         let figures = [
