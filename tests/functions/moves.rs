@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kafka_node::client::kafka::settings::Resource;
 use kafka_node::membership::moves::{
-    Effect, Key, Meter, Mode, Moving, Observed, PartitionId, Round, Stalls, Transfer, Values, decide,
+    Decision, Effect, Key, Meter, Mode, Moving, Observed, PartitionId, Round, Stalls, Transfer, Values, decide,
 };
 use kafka_node::membership::placement::{Broker, Directory, Goal, Partition, Space};
 use kafka_node::model::{BrokerId, Moment, MoveProgress};

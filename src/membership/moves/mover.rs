@@ -79,7 +79,7 @@ impl Mover {
         observed.behind = self.stalls.behind(now, &observed);
         let values = self.cluster.insert(cluster).values(config, store, &observed, &topics, deadline).await?;
         let mut decision = decide(&observed, &values, goal, throttle, mode, moving);
-        self.meter.measure(now, throttle, &decision.round, &mut decision.moving);
+        self.meter.complete(now, throttle, &mut decision);
         Ok(decision)
     }
 

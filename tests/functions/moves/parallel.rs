@@ -271,7 +271,11 @@ fn empty_partitions_have_a_time_left() {
     let (mut meter, mut moving) = (Meter::default(), Moving::default());
     for second in 0..=10 {
         moving.progress = Some(MoveProgress { partitions_left: 2500 - 50 * second, ..MoveProgress::default() });
-        meter.measure(at(second as u64), MIB, &Round::Continues, &mut moving);
+        let effects = vec![Effect::Save(Box::new(moving.clone()))];
+        let mut decision = Decision { effects, moving, round: Round::Continues, hurries: false };
+        meter.complete(at(second as u64), MIB, &mut decision);
+        moving = decision.moving;
+        assert_eq!(decision.effects, [Effect::Save(Box::new(moving.clone()))], "commands read only what is stored");
     }
     assert_eq!(moving.progress.as_ref().and_then(|it| it.seconds_left), Some(40));
     let text = moving.progress.expect("the progress").to_string();

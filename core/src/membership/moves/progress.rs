@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::model::{MIB, Moment};
 
 use super::hindrance::BEHIND;
-use super::{Moving, Round, Transfer};
+use super::{Decision, Effect, Moving, Round, Transfer};
 
 /// Kafka measures a throttle over 11 s and copies in bursts, so a shorter time proves nothing.
 const WINDOW: Duration = Duration::from_secs(30);
@@ -20,6 +20,17 @@ pub struct Meter {
 }
 
 impl Meter {
+    /// Completes the progress after a round, also in what the round stores: small partitions leave no time for another
+    /// write.
+    pub fn complete(&mut self, now: Moment, throttle: u64, decision: &mut Decision) {
+        self.measure(now, throttle, &decision.round, &mut decision.moving);
+        for effect in &mut decision.effects {
+            if let Effect::Save(saved) = effect {
+                saved.progress.clone_from(&decision.moving.progress);
+            }
+        }
+    }
+
     /// Completes the progress in `moving` after a round.
     pub fn measure(&mut self, now: Moment, throttle: u64, round: &Round, moving: &mut Moving) {
         let copies = *round == Round::Continues || matches!(round, Round::Waits(reason) if reason.ends_with(BEHIND));
