@@ -61,7 +61,7 @@ impl Mover {
             // The moves that run need no plan. If the cause lasts, it is reported once they have ended.
             Err(error) if scope == Scope::Whole && moving.has_batch() => {
                 tracing::debug!(error, "cannot plan further moves");
-                deadline = Deadline::after(REQUEST_TIMEOUT);
+                deadline = Deadline::after(WHOLE_CLUSTER);
                 let (cluster, observed) = read(config, store, Some(moving), deadline).await?;
                 (cluster, Observed { scope: Scope::Batch, ..observed })
             }
