@@ -15,7 +15,7 @@ use crate::jvm::{RunFile, alive};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, installed, jvm_options, mounts, node_config};
+use crate::machine::{NodeLock, StartError, chosen_security, host, installed, jvm_options, mounts, node_config};
 use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb};
 use crate::plan::{self, Plan};
@@ -57,6 +57,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
     config.require_credentials().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
+    chosen_security::record_new_node(&config).map_err(|error| fail(Exit::TryLater, &error))?;
     // JVMs that still run need a supervisor that stops them.
     if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
         print_remark(Priority::Warning, left::HAS_LEFT);

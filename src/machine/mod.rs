@@ -8,6 +8,7 @@ pub(crate) mod atomic_write;
 pub(crate) mod background;
 pub(crate) mod cgroup;
 pub(crate) mod chosen_members;
+pub mod chosen_security;
 pub(crate) mod clock;
 pub(crate) mod deadline;
 pub(crate) mod disks;

@@ -121,7 +121,9 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
         return Ok(());
     }
     let keys = [["controller", "listener"], ["controller", "second_listener"]];
-    if files.line(&["cluster", "id"]).is_empty() {
+    if files.line(&["cluster", "id"]).is_empty()
+        && !files.line(&keys[0]).is_empty() | controller.second_listener.is_some()
+    {
         let what = "this key can only be set in a KRaft cluster, but [cluster] id is not set: remove this key; a migration to KRaft always uses the listener CONTROLLER:PLAINTEXT";
         return Err(files.refuse(&[&keys[0], &keys[1]], what));
     }

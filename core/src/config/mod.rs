@@ -32,6 +32,7 @@ mod rules;
 mod running;
 mod secret;
 mod secret_files;
+pub mod security;
 mod valid;
 mod zookeeper_ports;
 
@@ -92,7 +93,7 @@ pub fn read<T: AsRef<[u8]>>(
     node: Option<&str>,
     host_names: &[String],
 ) -> Result<Config, ConfigError> {
-    read_as(files, node, host_names, &|_| {})
+    read_as(files, node, host_names, None, &|_| {})
 }
 
 /// As [`read`], but as if the cluster had already migrated from ZooKeeper to KRaft with the id `cluster`.
@@ -102,13 +103,14 @@ pub fn read_without_zookeeper<T: AsRef<[u8]>>(
     host_names: &[String],
     cluster: &str,
 ) -> Result<Config, ConfigError> {
-    read_as(files, node, host_names, &|tables| migration::without_zookeeper(tables, cluster))
+    read_as(files, node, host_names, None, &|tables| migration::without_zookeeper(tables, cluster))
 }
 
 fn read_as<T: AsRef<[u8]>>(
     files: &[(String, T)],
     node: Option<&str>,
     host_names: &[String],
+    phase: Option<security::SecurityPhase>,
     edit: &dyn Fn(&mut valid::Tables),
 ) -> Result<Config, ConfigError> {
     let defaults = defaults::defaults();
@@ -135,10 +137,12 @@ fn read_as<T: AsRef<[u8]>>(
         all.0.push(own);
         tables = merged(&all)?;
     }
+    security::add(&all, &mut tables, this, phase)?;
     let mut config = rules::validate(&all, tables, this)?;
     config.fingerprint = fingerprint::fingerprint(&defaults, &all.0[..files.len()])?;
     let text = |bytes: &T| String::from_utf8_lossy(bytes.as_ref()).into_owned();
     config.origin.files = files.iter().map(|(name, bytes)| (name.clone(), text(bytes))).collect();
     config.origin.node = config.this_node().name.to_string();
+    config.origin.security = phase;
     Ok(config)
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::MigrationPhase;
 
 use super::secret_files::{self, Content};
+use super::security::SecurityPhase;
 use super::valid::Tables;
 use super::{Config, ConfigError, Running, members, migration, read_as};
 
@@ -37,6 +38,9 @@ pub struct Origin {
     /// The nodes whose ZooKeeper servers are members at present, if the files do not say that.
     #[serde(default)]
     pub(super) members: Option<Vec<String>>,
+    /// How far the node is secured. `None`: as `[security] enabled` says.
+    #[serde(default)]
+    pub security: Option<SecurityPhase>,
     pub running: Running,
 }
 
@@ -45,6 +49,8 @@ pub struct Origin {
 pub struct Texts {
     pub files: Vec<(String, String)>,
     pub(super) members: Option<Vec<String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<SecurityPhase>,
 }
 
 impl fmt::Debug for Origin {
@@ -92,13 +98,13 @@ impl Origin {
 
     /// The configuration of other `texts`, for the same node and phase.
     pub fn with_texts(&self, texts: &Texts, secret: impl Fn(&str) -> Content) -> Result<Config, ConfigError> {
-        let mut config = super::read(&texts.files, Some(&self.node), &[])?;
+        let mut config = read_as(&texts.files, Some(&self.node), &[], texts.security, &|_| {})?;
         secret_files::fill(&mut config, secret);
         Origin { members: texts.members.clone(), migration: self.migration.clone(), ..config.origin }.config()
     }
 
     pub fn texts(&self) -> Texts {
-        Texts { files: self.files.clone(), members: self.members.clone() }
+        Texts { files: self.files.clone(), members: self.members.clone(), security: self.security }
     }
 
     /// The path of each file.
@@ -111,7 +117,7 @@ impl Origin {
         let tables = |origin: &Origin| -> Vec<Option<toml::Table>> {
             origin.files.iter().map(|(name, text)| super::written(name, text.as_bytes()).ok()).collect()
         };
-        (&self.secrets, &self.members) == (&other.secrets, &other.members)
+        (&self.secrets, &self.members, self.security) == (&other.secrets, &other.members, other.security)
             && (self.files == other.files || tables(self) == tables(other))
     }
 
@@ -122,7 +128,7 @@ impl Origin {
     }
 
     fn read(&self, edit: &dyn Fn(&mut Tables)) -> Result<Config, ConfigError> {
-        let mut config = read_as(&self.files, Some(&self.node), &[], edit)?;
+        let mut config = read_as(&self.files, Some(&self.node), &[], self.security, edit)?;
         let unread = |name: &str| (name.into(), Err("it was not read with the configuration".to_owned()));
         secret_files::fill(&mut config, |name| self.secrets.get(name).cloned().unwrap_or_else(|| unread(name)));
         Ok(config)

@@ -16,6 +16,7 @@ use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, li
 use super::file::{ConfigError, Files};
 use super::kind::ClusterKind;
 use super::passwords::names_password;
+use super::security::{self, SecurityPhase};
 use super::valid::{Config, Node, NodeTable, Property, QuorumKind};
 use super::zookeeper_ports::is_loopback;
 use super::{combined, loopback};
@@ -32,6 +33,7 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
         if node.roles.kafka {
             node.properties =
                 service_properties(files, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
+            security::listeners(&config.security, &mut node.properties, &by_keys.bind);
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
             loopback::add_properties(&mut node);
         }
@@ -125,7 +127,7 @@ fn service_properties(
             Role::Kafka => on_kafka(config, node, by_keys, key),
         };
         match reserved {
-            None => passed.push(Property { key: key.to_owned(), value, place: files.line(&path) }),
+            None => passed.push(Property { key: key.to_owned(), value, place: files.line(&path) + &property.place }),
             Some(reserved) if reserved.same_values.iter().any(|ours| is_same_list(ours, value.trim())) => {
                 let text = format!(
                     "kafka-node sets the property \"{key}\" to the same value as this line: remove the property, because it becomes an error if the two values ever differ"
@@ -222,7 +224,8 @@ fn broker_listeners(
         ("advertised.listeners", "advertised", described.advertised.host == by_keys.advertised),
     ] {
         let keys: [&[&str]; 2] = [&["node", &index, key], &["kafka", key]];
-        if same || !node.passes(property) || keys.iter().all(|path| files.line(path).is_empty()) {
+        let is_derived = config.security.phase > SecurityPhase::Open;
+        if same || is_derived || !node.passes(property) || keys.iter().all(|path| files.line(path).is_empty()) {
             continue;
         }
         if !first_release_accepted {

@@ -13,7 +13,7 @@ use super::kind::ClusterKind;
 use super::valid::{
     CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, QuorumKind, Tables,
 };
-use super::{combined, controller_listeners, ports, properties};
+use super::{combined, controller_listeners, ports, properties, security};
 
 /// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown
 /// after 30 minutes, and the quorum member must stop before that.
@@ -52,6 +52,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
         zookeeper: tables.zookeeper,
         controller: tables.controller,
         kafka: tables.kafka,
+        security: tables.security,
         readiness: tables.readiness.level,
         watchdog: tables.watchdog,
         stop: tables.stop,
@@ -71,6 +72,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
     replace_placeholders(&mut config);
     combined::validate(files, &mut config)?;
     controller_listeners::validate(files, &config)?;
+    security::validate(files, &mut config)?;
     ports::validate(files, &mut config)?;
     environment(files, "zookeeper", &mut config.zookeeper.environment)?;
     environment(files, "controller", &mut config.controller.environment)?;
@@ -385,7 +387,7 @@ fn jvm_options(files: &Files<'_>, service: &str, heap: Heap, options: &mut [JvmO
         } else if heap != Heap::Auto && HeapOption::of(text).is_some() {
             format!("the JVM option {first} and [{service}] heap both set the heap: remove one of them")
         } else {
-            option.place = files.line(&path);
+            option.place.push_str(&files.line(&path));
             continue;
         };
         return Err(files.refuse(&[&path], &what));

@@ -17,6 +17,7 @@ use super::kind::ClusterKind;
 use super::notation::{self, HOUR, MINUTE};
 use super::origin::Origin;
 use super::secret_files::Secrets;
+use super::security::SecurityConfig;
 
 /// The tables of a file, merged with the defaults.
 #[derive(Deserialize)]
@@ -29,6 +30,7 @@ pub(super) struct Tables {
     pub zookeeper: ZooKeeperConfig,
     pub controller: ControllerConfig,
     pub kafka: KafkaConfig,
+    pub security: SecurityConfig,
     pub readiness: Readiness,
     pub watchdog: WatchdogConfig,
     pub stop: StopConfig,
@@ -127,6 +129,7 @@ pub struct Config {
     pub zookeeper: ZooKeeperConfig,
     pub controller: ControllerConfig,
     pub kafka: KafkaConfig,
+    pub security: SecurityConfig,
     /// `[readiness] level`.
     pub readiness: ReadinessLevel,
     pub watchdog: WatchdogConfig,

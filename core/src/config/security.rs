@@ -1,0 +1,300 @@
+//! What `[security] enabled` means: the properties, options and listeners that an operator would otherwise write. They
+//! are added before validation, so all other code sees an ordinary secured configuration.
+//!
+//! A running cluster gets there in [`SecurityPhase`]s, which `kafka-node apply` chooses for each node. Nodes in
+//! neighbouring phases work together.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::controller_listeners::ControllerListener;
+use super::controller_properties::ANONYMOUS;
+use super::endpoints::{DEFAULT_PROTOCOLS, Endpoint, inter_broker_listener, protocol_in};
+use super::file::{ConfigError, Files};
+use super::notation;
+use super::secret_files::unread;
+use super::valid::{Config, JvmOption, Property, Tables, value};
+
+// The files of a bundle.
+pub const KEY_STORE: &str = "keystore.p12";
+pub const TRUST_STORE: &str = "truststore.p12";
+pub const STORE_PASSWORD: &str = "store.password";
+pub const KAFKA_LOGIN: &str = "kafka.login";
+pub const ZOOKEEPER_JAAS: &str = "zookeeper.jaas";
+
+// The users in `KAFKA_LOGIN`.
+pub const NODE_USER: &str = "kafka-node";
+pub const ADMIN_USER: &str = "admin";
+
+/// Name and protocol of the brokers' listener.
+const LISTENER: &str = "SASL_SSL";
+const PLACE: &str = "[security] enabled";
+const MAP: &str = "listener.security.protocol.map";
+const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
+const SET_ACL: &str = "zookeeper.set.acl";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SecurityPhase {
+    /// The key has no effect.
+    #[default]
+    Open,
+    /// The secured ports are open beside the old ones, on which every client keeps all rights.
+    Offered,
+    /// The nodes use only the secured ports.
+    Used,
+    /// The old ports are closed.
+    Closed,
+}
+
+use SecurityPhase::{Closed, Offered, Open, Used};
+
+impl SecurityPhase {
+    pub const ALL: [SecurityPhase; 4] = [Open, Offered, Used, Closed];
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SecurityConfig {
+    pub enabled: bool,
+    /// That of this node.
+    #[serde(deserialize_with = "notation::path")]
+    pub bundle: PathBuf,
+    #[serde(deserialize_with = "notation::port")]
+    pub port: u16,
+    #[serde(deserialize_with = "notation::port")]
+    pub controller_port: u16,
+    #[serde(skip)]
+    pub phase: SecurityPhase,
+    /// The ports of this node's broker that only clients still use, and that the next phase closes.
+    #[serde(skip)]
+    pub closing_ports: Vec<u16>,
+    /// The key also secures ZooKeeper: its servers run on the nodes, and the operator has no logins of his own.
+    #[serde(skip)]
+    pub covers_zookeeper: bool,
+}
+
+impl SecurityConfig {
+    fn file(&self, name: &str) -> String {
+        self.bundle.join(name).display().to_string()
+    }
+}
+
+/// Adds what is the same for all nodes. Without a chosen `phase` the key alone decides. All nodes get the bundle of
+/// the node `this`, because a node without a broker connects with the properties of another one.
+pub(super) fn add(
+    files: &Files<'_>,
+    tables: &mut Tables,
+    this: usize,
+    phase: Option<SecurityPhase>,
+) -> Result<(), ConfigError> {
+    let (security, has_zookeeper) = (&mut tables.security, tables.cluster.id.is_none());
+    let name = tables.node[this].name.as_deref().unwrap_or_default();
+    security.bundle = security.bundle.to_string_lossy().replace("{node}", name).into();
+    security.phase = phase.unwrap_or(if security.enabled { Closed } else { Open });
+    let mut options = tables.kafka.jvm_options.iter().chain(&tables.zookeeper.jvm_options);
+    security.covers_zookeeper =
+        has_zookeeper && !tables.zookeeper.connect.is_external && !options.any(|it| it.text.starts_with(JAAS_OPTION));
+    if security.phase == Open {
+        return Ok(());
+    }
+    if security.covers_zookeeper {
+        zookeeper(tables);
+    } else if has_zookeeper && value(&tables.kafka.properties, SET_ACL).is_none() {
+        let what = "this key cannot secure an external ZooKeeper, or add logins to your own JAAS file, so every client of ZooKeeper could change the ACLs: let the brokers log in there, and set zookeeper.set.acl in [kafka.properties] (docs/security-reference.md)";
+        return Err(files.refuse(&[&["security", "enabled"]], what));
+    }
+    brokers(tables);
+    super_users(tables);
+    // With ZooKeeper the listener is that of a later migration.
+    if !has_zookeeper || tables.security.phase == Closed {
+        controllers(tables);
+    }
+    Ok(())
+}
+
+fn brokers(Tables { security, kafka, cluster, .. }: &mut Tables) {
+    let properties = &mut kafka.properties;
+    for (store, file) in [("ssl.keystore.", KEY_STORE), ("ssl.truststore.", TRUST_STORE)] {
+        // The type and the password of the bundle would not fit a store of the operator.
+        if ["location", "key", "certificates"].iter().all(|key| value(properties, &format!("{store}{key}")).is_none()) {
+            set_default(properties, &format!("{store}type"), "PKCS12");
+            set_default(properties, &format!("{store}location"), &security.file(file));
+            set_default(properties, &format!("{store}password"), &unread(&security.file(STORE_PASSWORD)));
+        }
+    }
+    // SCRAM users are stored in the cluster, so the nodes could not use them to form it.
+    set_default(properties, "sasl.enabled.mechanisms", "SCRAM-SHA-512,PLAIN");
+    set_default(properties, "sasl.mechanism.inter.broker.protocol", "PLAIN");
+    let authorizer = match cluster.id {
+        Some(_) => "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        None => "kafka.security.authorizer.AclAuthorizer",
+    };
+    set_default(properties, "authorizer.class.name", authorizer);
+    if security.phase >= Used && kafka.client.properties_file.is_none() {
+        kafka.client.listener = Some(LISTENER.to_owned());
+    }
+}
+
+/// A list of the operator replaces the administrator, but not the users that the nodes need.
+fn super_users(Tables { security, kafka, controller, node, .. }: &mut Tables) {
+    set_default(&mut kafka.properties, "super.users", &format!("User:{ADMIN_USER}"));
+    let needed = [Some(format!("User:{NODE_USER}")), (security.phase < Closed).then(|| ANONYMOUS.to_owned())];
+    let tables =
+        node.iter_mut().map(|it| &mut it.properties).chain([&mut kafka.properties, &mut controller.properties]);
+    for list in tables.flatten().filter(|property| property.key == "super.users") {
+        let mut users: Vec<&str> = needed.iter().flatten().map(String::as_str).collect();
+        let others = list.value.split(';').map(str::trim).filter(|it| !it.is_empty() && !users.contains(it));
+        users.extend(others.collect::<Vec<_>>());
+        list.value = users.join(";");
+    }
+}
+
+fn controllers(Tables { security, kafka, controller, .. }: &mut Tables) {
+    if !controller.listener.has_tls() {
+        let old = (controller.listener.clone(), controller.port);
+        let name = if old.0.name == "QUORUM" { "SECURED_QUORUM" } else { "QUORUM" }.to_owned();
+        let new = (ControllerListener { name, protocol: LISTENER.to_owned() }, security.controller_port);
+        let (first, second) = if security.phase >= Used { (new, old) } else { (old, new) };
+        (controller.listener, controller.port) = first;
+        (controller.second_listener, controller.second_port) =
+            ((security.phase < Closed).then_some(second.0), second.1);
+    }
+    for (listener, _) in controller.listeners().filter(|(listener, _)| listener.has_sasl()) {
+        let key = listener.key("plain.sasl.jaas.config");
+        set_default(&mut kafka.properties, &key, &unread(&security.file(KAFKA_LOGIN)));
+    }
+}
+
+/// Servers first accept logins, then servers and brokers use them, and then they are required.
+fn zookeeper(Tables { security, kafka, zookeeper, .. }: &mut Tables) {
+    let logins = JvmOption { text: format!("{JAAS_OPTION}{}", security.file(ZOOKEEPER_JAAS)), place: PLACE.to_owned() };
+    zookeeper.jvm_options.push(logins.clone());
+    kafka.jvm_options.extend((security.phase >= Used).then_some(logins));
+    let of_servers = [
+        (Offered, "authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
+        (Offered, "quorum.auth.enableSasl", "true"),
+        (Used, "quorum.auth.learnerRequireSasl", "true"),
+        (Closed, "quorum.auth.serverRequireSasl", "true"),
+    ];
+    for (_, key, value) in of_servers.into_iter().filter(|(from, ..)| security.phase >= *from) {
+        set_default(&mut zookeeper.properties, key, value);
+    }
+    if security.phase == Closed {
+        set_default(&mut kafka.properties, SET_ACL, "true");
+    }
+}
+
+/// Changes the listeners among the `properties` of one broker. Those without TLS are the old ones. `bind` is that of
+/// the only listener, if the properties have none.
+pub(super) fn listeners(security: &SecurityConfig, properties: &mut Vec<Property>, bind: &Endpoint) {
+    let phase = security.phase;
+    // Without the stores of the bundle, a listener that the operator has added together with the key has to wait.
+    let waits = security.enabled && !properties.iter().any(|it| it.key.contains("ssl.keystore."));
+    if phase == Open && !waits {
+        return;
+    }
+    let mut map = value(properties, MAP).unwrap_or(DEFAULT_PROTOCOLS).to_owned();
+    if protocol_in(&map, LISTENER).is_none() {
+        map = format!("{},{LISTENER}:{LISTENER}", map.trim_end_matches(','));
+        properties.iter_mut().filter(|it| it.key == MAP && phase > Open).for_each(|it| replace(it, &map));
+    }
+    let protocol = |entry: &str| protocol_in(&map, &name_of(entry)).unwrap_or_default();
+    let is_old = |entry: &str| protocol(entry).ends_with("PLAINTEXT");
+    let between_brokers = inter_broker_listener(|key| value(properties, key));
+    if phase > Open {
+        set_default(properties, "listeners", &format!("PLAINTEXT://{bind}"));
+    }
+    let mut port = security.port.to_string();
+    for key in ["listeners", "advertised.listeners"] {
+        let Some(list) = properties.iter_mut().find(|it| it.key == key) else { continue };
+        let written: Vec<&str> = list.value.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
+        let place = |name: &str| written.iter().find(|it| name_of(it) == name)?.split_once("://")?.1.rsplit_once(':');
+        let host = place(&between_brokers).map_or("", |(host, _)| host);
+        let added = place(LISTENER).is_none().then(|| format!("{LISTENER}://{host}:{port}"));
+        port = place(LISTENER).map_or(port, |(_, own)| own.to_owned());
+        let mut entries: Vec<&str> = written.iter().copied().chain(added.as_deref()).collect();
+        entries.retain(|entry| match phase {
+            Open => !protocol(entry).ends_with("SSL"),
+            Offered | Used => true,
+            Closed => !is_old(entry),
+        });
+        if entries != written {
+            let entries = entries.join(",");
+            replace(list, &entries);
+        }
+    }
+    if phase == Open {
+        return;
+    }
+    let list = |key| Vec::from_iter(value(properties, key).unwrap_or_default().split(',').map(name_of));
+    let (names, mechanisms) = (list("listeners"), list("sasl.enabled.mechanisms"));
+    for name in names.iter().filter(|name| protocol(name) == LISTENER) {
+        for mechanism in &mechanisms {
+            let login = match mechanism.as_str() {
+                "PLAIN" => unread(&security.file(KAFKA_LOGIN)),
+                it if it.starts_with("SCRAM") => {
+                    "org.apache.kafka.common.security.scram.ScramLoginModule required;".into()
+                }
+                _ => continue,
+            };
+            set_default(
+                properties,
+                &format!("listener.name.{name}.{mechanism}.sasl.jaas.config").to_lowercase(),
+                &login,
+            );
+        }
+    }
+    if phase >= Used {
+        let keys = ["inter.broker.listener.name", "security.inter.broker.protocol", "control.plane.listener.name"];
+        properties.retain(|it| !(keys.contains(&it.key.as_str()) && is_old(&it.value)));
+        if value(properties, keys[1]).is_none() {
+            set_default(properties, keys[0], LISTENER);
+        }
+    }
+}
+
+/// Refuses a port that is needed twice, finds the closing ports, and warns if the node does not follow the key yet.
+pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), ConfigError> {
+    let (SecurityConfig { enabled, phase, .. }, listeners) = (&config.security, &config.this_node().listeners);
+    let old = Vec::from_iter(listeners.iter().filter(|it| it.protocol == "PLAINTEXT").map(|it| it.bind.port));
+    if *phase > Open && listeners.iter().any(|it| it.name == LISTENER && old.contains(&it.bind.port)) {
+        let what = "a running cluster needs the old and the secured port side by side: choose another [security] port";
+        return Err(files.refuse(&[&["security", "port"], &["security", "enabled"]], what));
+    }
+    let warning = match (enabled, phase) {
+        (true, Closed) | (false, Open) => None,
+        (true, Open) => Some(
+            "this node is still open to every client: kafka-node apply secures the cluster, and kafka-node plan --secured shows the result",
+        ),
+        (true, Offered | Used) => Some("the old ports are still open to every client: see kafka-node apply status"),
+        (false, Offered | Used) => {
+            Some("[security] enabled is not set, but this node keeps its secured ports until kafka-node apply")
+        }
+        (false, Closed) => Some("[security] enabled is not set, but this node stays secured: set the key again"),
+    };
+    config.security.closing_ports = if *phase == Used { old } else { Vec::new() };
+    config.warnings.extend(warning.map(|text| files.warning(&[&["security", "enabled"]], text.to_owned())));
+    Ok(())
+}
+
+/// The name in `NAME://host:port` or `NAME`.
+fn name_of(entry: &str) -> String {
+    entry.split("://").next().unwrap_or_default().trim().to_ascii_uppercase()
+}
+
+/// Adds a property, unless the operator has set it.
+fn set_default(properties: &mut Vec<Property>, key: &str, text: &str) {
+    if value(properties, key).is_none() {
+        properties.push(Property { key: key.to_owned(), value: text.to_owned(), place: PLACE.to_owned() });
+        properties.sort_by(|one, other| one.key.cmp(&other.key));
+    }
+}
+
+fn replace(property: &mut Property, text: &str) {
+    text.clone_into(&mut property.value);
+    if property.place != PLACE {
+        property.place = format!("{}, and {PLACE}", property.place);
+    }
+}
