@@ -10,6 +10,7 @@
 
 mod apply;
 mod can_reboot;
+mod cert;
 pub mod check;
 mod child;
 mod cluster_status;
@@ -213,6 +214,15 @@ Exit codes:
   2   no terminal to ask for confirmation, and no --yes
   75  another kafka-node setup is running")]
     Setup(setup::SetupArgs),
+    /// Create and renew the certificates and passwords of the nodes
+    ///
+    /// Each node needs its bundle for [security] enabled. The command works offline, also on a machine that is no node,
+    /// and prints how to copy the bundles.
+    #[command(after_help = "\
+Exit codes:
+  0   done, or nothing to do
+  1   refused or failed; show: there is no bundle, or a certificate is unusable")]
+    Cert(cert::CertArgs),
     /// Create the configuration from an existing Kafka and ZooKeeper
     ///
     /// Reads the running JVMs and their properties files; for a stopped service, its systemd unit. Prints the
@@ -420,6 +430,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Logs(args) => logs::logs(&line.source, args),
         Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
         Command::Setup(args) => setup::setup_from_files(&line.source, args),
+        Command::Cert(args) => cert::cert(&line.source.resolve(), &args),
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => with_config(&line.source, |config| takeover::takeover(&config, args)),
         Command::CanReboot { json, powering_off } => {

@@ -45,6 +45,21 @@ pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
     read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
 }
 
+/// The configuration of each node, without secrets, on any machine. It may lack the `[cluster] id` that `setup` adds.
+pub fn load_each_node(source: &Source) -> Result<Vec<Config>, ConfigError> {
+    let mut files = files(source)?;
+    if lacks_id(&files) == Some(true) {
+        files.push(("kafka-node cert".to_owned(), b"cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'".to_vec()));
+    }
+    // The last file with nodes has all of them.
+    let first = files.iter().rev().find_map(|(name, bytes)| {
+        let table: toml::Table = super::written(name, bytes).ok()?;
+        Some(table.get("node")?.get(0)?.get("name")?.as_str()?.to_owned())
+    });
+    let any = read(&files, first.as_deref(), &source.host_names)?;
+    any.nodes.iter().map(|node| read(&files, Some(node.name.as_str()), &[])).collect()
+}
+
 /// The configuration of stored `texts`, for the node and the phase of `present`, with the secrets as they are now.
 pub fn load_texts(texts: &Texts, present: &Origin) -> Result<Config, ConfigError> {
     present.with_texts(texts, secret)

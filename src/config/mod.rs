@@ -4,4 +4,6 @@ mod loader;
 
 pub use kafka_node_core::config::*;
 pub use loader::load;
-pub(crate) use loader::{UNIT_CREDENTIALS, lacks_cluster_id, load_as, load_stored, load_texts, load_with_id};
+pub(crate) use loader::{
+    UNIT_CREDENTIALS, lacks_cluster_id, load_as, load_each_node, load_stored, load_texts, load_with_id,
+};

@@ -1,7 +1,8 @@
 //! What kafka-node needs to connect to a secured cluster: key stores, the rules of TLS as Java applies them, and
-//! logins. `client::connection` uses it.
+//! logins. `client::connection` uses it. `bundles` makes such stores and logins for `kafka-node cert`.
 
 pub(crate) mod access;
+pub(crate) mod bundles;
 pub(crate) mod chain;
 mod der;
 pub(crate) mod file;

@@ -33,6 +33,7 @@ use crate::plan::separate_metadata_dir;
 pub use cluster_id::{IdOffer, offer_id};
 pub(crate) use package::own_program;
 pub(crate) use release::checksum;
+pub(crate) use step::quoted;
 pub use step::{Outcome, SetupStep, State};
 
 use step::Action;

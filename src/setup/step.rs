@@ -90,13 +90,8 @@ impl Action {
 /// Prints the action for the operator. A command begins with `$` and can be copied into a shell.
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_=+./:,@%".contains(c);
-        let quoted = |word: &String| match !word.is_empty() && word.chars().all(plain) {
-            true => word.clone(),
-            false => format!("'{}'", word.replace('\'', "'\\''")),
-        };
         match self {
-            Action::Run(argv) => write!(f, "$ {}", argv.iter().map(quoted).collect::<Vec<_>>().join(" ")),
+            Action::Run(argv) => write!(f, "$ {}", argv.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")),
             Action::Compare(archive, _) => {
                 write!(f, "check that {} has not changed since setup computed its SHA-512", archive.display())
             }
@@ -109,6 +104,15 @@ impl fmt::Display for Action {
             Action::Install(path, _) => write!(f, "write {}", path.display()),
             Action::Rename(from, to) => write!(f, "rename {} to {}", from.display(), to.display()),
         }
+    }
+}
+
+/// One word of a shell's command line.
+pub(crate) fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=+./:,@%".contains(c);
+    match !word.is_empty() && word.chars().all(plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', "'\\''")),
     }
 }
 

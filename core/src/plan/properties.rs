@@ -96,7 +96,7 @@ fn escape_key(key: &str) -> String {
 }
 
 /// Escapes a value for the file. Only leading blanks need a backslash, because Java skips them.
-pub(super) fn escape_value(value: &str) -> String {
+pub fn escape_value(value: &str) -> String {
     let mut text = String::with_capacity(value.len());
     for c in value.chars() {
         match c {

@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, Error};
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot"]),
     ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog"]),
-    ("Install", &["setup", "import", "takeover"]),
+    ("Install", &["setup", "cert", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep", "warm"]),
 ];
 
@@ -65,6 +65,11 @@ watchdog off --cluster --for 2h --because "load test"
 watchdog on --cluster
 watchdog status --json
 setup --kafka kafka_2.13-3.9.1.tgz
+cert create
+cert renew kafkanode2
+cert import kafkanode1 --cert node1.pem --key node1.key --ca ca.pem
+cert trust ca.pem
+cert show
 import --out kafkanode1.toml
 takeover --dry-run
 run --config test.toml --node kafkanode1

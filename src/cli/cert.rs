@@ -1,0 +1,170 @@
+//! `kafka-node cert`. It needs only the configuration files, and this machine need not be a node.
+//!
+//! Effects: the clock, stdout; files, through `security::bundles`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand, value_parser};
+use tokio_rustls::rustls::pki_types::UnixTime;
+
+use crate::config::{self, Node, Source};
+use crate::security::bundles::{CertError, Changes, Directory, FILES, Summary, summaries};
+use crate::security::file::is_missing;
+use crate::setup::quoted;
+
+use super::Exit;
+use super::common::{fail, print, table};
+
+/// Arguments of `kafka-node cert`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct CertArgs {
+    #[command(subcommand)]
+    command: CertCommand,
+    /// Directory of the authority and the bundles [default: certs, next to the configuration file]
+    #[arg(long, global = true, value_name = "DIR")]
+    dir: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+enum CertCommand {
+    /// Create the authority, a bundle for each node, and the files for clients
+    ///
+    /// Creates only what is missing, so run it again after you have added a node.
+    Create(Lifetime),
+    /// Replace the keys and certificates of nodes
+    ///
+    /// Passwords stay. A node needs a restart only if it has got a new name. If the authority would expire before the
+    /// new certificates, it is renewed too, with the same key.
+    Renew {
+        /// Nodes to renew [default: all]
+        #[arg(value_name = "NODE")]
+        names: Vec<String>,
+        #[command(flatten)]
+        lifetime: Lifetime,
+    },
+    /// Create or renew a bundle with a certificate from another authority
+    ///
+    /// Use it in place of cert create, once for each node, with the same directory.
+    Import {
+        /// Node whose address and advertised hosts the certificate names
+        #[arg(value_name = "NODE")]
+        name: String,
+        /// PEM file with the certificate, and any intermediate ones
+        #[arg(long, value_name = "FILE")]
+        cert: PathBuf,
+        /// PEM file with the private key, not encrypted
+        #[arg(long, value_name = "FILE")]
+        key: PathBuf,
+        /// PEM file with the certificate of the authority
+        #[arg(long, value_name = "FILE")]
+        ca: PathBuf,
+    },
+    /// Add an authority to all trust stores, before existing nodes change to it
+    Trust {
+        /// PEM file with the certificate of the authority
+        file: PathBuf,
+    },
+    /// Show when the certificates on this machine expire
+    Show {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+struct Lifetime {
+    /// Days for which a node's certificate is valid
+    #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u32).range(1..=3600))]
+    days: u32,
+}
+
+pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
+    let configs = match config::load_each_node(source) {
+        Ok(configs) => configs,
+        Err(errors) => return fail(Exit::BadConfig, &errors.to_string()),
+    };
+    let nodes: Vec<Node> = configs.iter().map(|config| config.this_node().clone()).collect();
+    let installed: Vec<PathBuf> =
+        nodes.iter().map(|it| Path::new("/etc/kafka-node/certs").join(it.name.as_str())).collect();
+    let path = args.dir.clone().unwrap_or_else(|| source.path.with_file_name("certs"));
+    let path = std::path::absolute(&path).unwrap_or(path);
+    let (now, changes) = (UnixTime::now(), Changes::default());
+    let mut directory = Directory { path: &path, nodes: &nodes, installed: &installed, now, changes };
+    let find = |name: &String| {
+        let node = nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
+        node.ok_or_else(|| CertError::Refused(format!("the configuration has no [[node]] with the name {name:?}")))
+    };
+    let result = match &args.command {
+        CertCommand::Show { json } => return show(&directory, args.dir.is_none(), *json),
+        CertCommand::Create(lifetime) => directory.create(lifetime.days),
+        CertCommand::Renew { names, lifetime } => {
+            let named: Result<Vec<&Node>, _> = names.iter().map(find).collect();
+            let chosen = if names.is_empty() { Ok(nodes.iter().collect()) } else { named };
+            chosen.and_then(|chosen| directory.renew(&chosen, lifetime.days))
+        }
+        CertCommand::Import { name, cert, key, ca } => find(name).and_then(|it| directory.import(it, cert, key, ca)),
+        CertCommand::Trust { file } => directory.trust(file),
+    };
+    if result.is_ok() || !directory.changes.written.is_empty() {
+        print(&report(&directory));
+    }
+    result.map_or_else(|error| fail(Exit::No, &format!("error: {error}")), |()| Exit::Yes)
+}
+
+fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>) -> String {
+    let written_in = |folder: &Path| changes.written.iter().filter(|(it, _)| it.parent() == Some(folder)).count();
+    let line = |(file, replaced): &(PathBuf, bool)| {
+        let whole = file.parent().filter(|folder| written_in(folder) == FILES.len());
+        format!("{} {}", if *replaced { "replaced" } else { "created" }, whole.unwrap_or(file).display())
+    };
+    let mut lines: Vec<String> = changes.written.iter().map(line).collect();
+    lines.dedup();
+    if lines.is_empty() {
+        lines.push(format!("nothing was changed in {}", path.display()));
+    }
+    let mut heading =
+        Some("\nCopy each bundle to its node, unless it is there already, and run kafka-node setup there:");
+    for (node, target) in nodes.iter().zip(*installed) {
+        let (bundle, host) = (path.join(node.name.as_str()), &node.address);
+        if written_in(&bundle) > 0 {
+            // scp keeps the owner and the mode of a file that exists.
+            let [from, to] = [&bundle, target].map(|it| quoted(&it.to_string_lossy()));
+            let bare = host.trim_matches(['[', ']']);
+            lines.extend(heading.take().map(str::to_owned));
+            lines.push(format!("  ssh root@{bare} mkdir -p {} && scp {from}/* root@{host}:{to}/", quoted(&to)));
+        }
+    }
+    [lines.join("\n"), changes.notes.join("\n")].join("\n\n").trim_end().to_owned()
+}
+
+/// With `prefers_installed`, the bundle with which a node runs comes before the one in the directory.
+fn show(directory: &Directory<'_>, prefers_installed: bool, json: bool) -> Exit {
+    let (mut all, mut exit) = (Vec::<Summary>::new(), Exit::Yes);
+    for (node, installed) in directory.nodes.iter().zip(directory.installed) {
+        let places = [prefers_installed.then(|| installed.clone()), Some(directory.path.join(node.name.as_str()))];
+        let Some(bundle) = places.into_iter().flatten().find(|it| !is_missing(it)) else { continue };
+        match summaries(&bundle, node, directory.now) {
+            Ok(found) => all.extend(found),
+            Err(error) => exit = fail(Exit::No, &format!("error: {error}")),
+        }
+    }
+    if all.is_empty() {
+        let path = directory.path.display();
+        return fail(Exit::No, &format!("error: {path} has no readable bundle; kafka-node cert create makes them"));
+    }
+    let key = |it: &Summary| (it.expires.clone(), it.node.clone(), it.subject.clone());
+    all.sort_by_key(key);
+    all.dedup_by_key(|it| key(it));
+    let row = |it: &Summary| {
+        let names = if it.names.is_empty() { it.subject.clone() } else { it.names.join(", ") };
+        let owner = it.node.as_deref().unwrap_or("(authority)").to_owned();
+        vec![owner, it.expires.clone(), it.days_left.to_string(), names, it.problem.clone().unwrap_or_default()]
+    };
+    let head = ["NODE", "EXPIRES", "DAYS", "NAMES"].map(str::to_owned).to_vec();
+    print(&match json {
+        true => serde_json::json!({ "certificates": all }).to_string(),
+        false => table(&[head].into_iter().chain(all.iter().map(row)).collect::<Vec<_>>(), ""),
+    });
+    if all.iter().any(|it| it.problem.is_some()) { Exit::No } else { exit }
+}

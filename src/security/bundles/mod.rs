@@ -1,0 +1,341 @@
+//! The directory of `kafka-node cert`: the authority, a bundle for each node, and the files for clients.
+//!
+//! `authority/` appears by one rename. Every other file follows from it and is written whole, so the same command
+//! completes an interrupted one. Absent on purpose: copying files to nodes, and revocation.
+//!
+//! Effects: locks the directory; reads and writes its files.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+mod issue;
+mod read;
+mod secrets;
+
+use std::fmt::Display;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{Flock, FlockArg};
+use thiserror::Error;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+
+use crate::config::Node;
+use crate::machine::atomic_write::{create_whole, edit_whole};
+
+use super::access::AccessError;
+use super::file::{is_missing, read_file};
+use super::keystore::Identity;
+use super::{chain, tls};
+
+use issue::Signer;
+pub(crate) use read::{Summary, summaries};
+use secrets::{PUBLIC_PASSWORD, Secrets};
+
+pub(crate) const KEY_STORE: &str = "keystore.p12";
+pub(crate) const TRUST_STORE: &str = "truststore.p12";
+pub(crate) const STORE_PASSWORD: &str = "store.password";
+pub(crate) const KAFKA_LOGIN: &str = "kafka.login";
+pub(crate) const ZOOKEEPER_JAAS: &str = "zookeeper.jaas";
+
+pub(crate) const FILES: [&str; 5] = [KEY_STORE, TRUST_STORE, STORE_PASSWORD, KAFKA_LOGIN, ZOOKEEPER_JAAS];
+const AUTHORITY: &str = "authority";
+const CA: &str = "ca.pem";
+const CA_KEY: &str = "ca.key";
+const SECRETS: &str = "secrets.json";
+const ADMIN: &str = "admin.properties";
+/// In seconds.
+const DAY: u32 = 24 * 3600;
+
+type Der = CertificateDer<'static>;
+type Result<T> = std::result::Result<T, CertError>;
+
+#[derive(Debug, Error)]
+pub(crate) enum CertError {
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    File(#[from] AccessError),
+    #[error("cannot make a certificate: {0}")]
+    Certificate(#[from] rcgen::Error),
+    #[error("cannot make a PKCS12 store: {0}")]
+    Store(#[from] p12_keystore::error::Error),
+}
+
+fn about(file: &Path, problem: impl Display) -> CertError {
+    CertError::Refused(format!("{}: {problem}", file.display()))
+}
+
+/// What a command has done, also if it has failed later.
+#[derive(Default)]
+pub(crate) struct Changes {
+    /// Files, with `true` for those that were replaced.
+    pub written: Vec<(PathBuf, bool)>,
+    /// What the operator has to know or do, besides copying files.
+    pub notes: Vec<String>,
+}
+
+pub(crate) struct Directory<'a> {
+    /// Absolute.
+    pub path: &'a Path,
+    pub nodes: &'a [Node],
+    /// Where the configuration expects bundles. They too prove that the cluster has an authority.
+    pub installed: &'a [PathBuf],
+    pub now: UnixTime,
+    pub changes: Changes,
+}
+
+struct Authority {
+    secrets: Secrets,
+    trusted: Vec<Der>,
+    _lock: Flock<File>,
+}
+
+impl Directory<'_> {
+    /// Makes what is missing, and replaces nothing.
+    pub fn create(&mut self, days: u32) -> Result<()> {
+        if self.is_new()? {
+            let signer = Signer::generate()?;
+            self.begin(&[signer.own_certificate(self.now)?], Some(&signer))?;
+        }
+        let authority = self.open()?;
+        self.complete_clients(&authority)?;
+        for node in self.nodes {
+            let own = match self.present(&authority, node)? {
+                Some(own) => own,
+                None => {
+                    let (signer, _, left) = self.signer(&authority, node)?;
+                    if left < days {
+                        let text = format!("the authority expires in {left} days; run kafka-node cert renew first");
+                        return Err(CertError::Refused(text));
+                    }
+                    signer.issue(node.name.as_str(), &read::names_of(node), self.now, days)?
+                }
+            };
+            self.complete_bundle(&authority, node, &own)?;
+            if let Some(problem) = read::problem(&own, &authority.trusted, node, self.now) {
+                self.changes.notes.push(format!("warning: {}: {problem} (see kafka-node cert renew)", node.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives these nodes new keys and certificates.
+    pub fn renew(&mut self, nodes: &[&Node], days: u32) -> Result<()> {
+        let mut authority = self.open()?;
+        for node in nodes {
+            let (signer, index, left) = self.signer(&authority, node)?;
+            let old = self.present(&authority, node)?;
+            if old.as_ref().is_some_and(|old| !is_issued_by(&old.chain[0], &signer)) {
+                let name = &node.name;
+                self.changes.notes.push(format!("{name} has another authority: use kafka-node cert import {name}"));
+                continue;
+            }
+            if left < days {
+                authority.trusted[index] = signer.own_certificate(self.now)?;
+                self.changes.notes.push(format!(
+                    "The authority was renewed too, with the same key. Give clients the new {CA} within {left} days."
+                ));
+                self.spread_trust(&authority)?;
+            }
+            // Kafka reloads a certificate only with the same names, so those that are no longer needed stay.
+            let needed = read::names_of(node);
+            let kept = old.map(|old| read::names_in(&old.chain[0]));
+            let names = kept.filter(|kept| needed.iter().all(|name| kept.contains(name))).unwrap_or(needed);
+            self.replace_key(&authority, node, &signer.issue(node.name.as_str(), &names, self.now, days)?)?;
+        }
+        Ok(())
+    }
+
+    /// Puts a certificate of another authority into the bundle of `node`.
+    pub fn import(&mut self, node: &Node, certificate: &Path, key: &Path, ca: &Path) -> Result<()> {
+        let given = read::pem_certificates(ca)?;
+        let own = read::pem_identity(certificate, key, &given)?;
+        match read::problem(&own, &given, node, self.now) {
+            Some(AccessError::UnknownAuthority) => {
+                let text = "no authority in --ca has issued it, or an intermediate certificate is missing";
+                return Err(about(certificate, text));
+            }
+            Some(problem) => return Err(about(certificate, problem)),
+            None if self.is_new()? => self.begin(&given, None)?,
+            None => {}
+        }
+        let authority = self.open()?;
+        if read::problem(&own, &authority.trusted, node, self.now).is_some() {
+            return Err(about(
+                ca,
+                "the nodes do not trust this authority yet; add it with kafka-node cert trust first",
+            ));
+        }
+        self.complete_clients(&authority)?;
+        self.replace_key(&authority, node, &own)
+    }
+
+    /// Adds authorities to all trust stores.
+    pub fn trust(&mut self, ca: &Path) -> Result<()> {
+        let mut authority = self.open()?;
+        authority.trusted = read::unique(authority.trusted.iter().chain(&read::pem_certificates(ca)?));
+        self.spread_trust(&authority)?;
+        self.changes.notes.push(format!(
+            "Before a node uses this authority, run kafka-node roll restart, and give clients the new {CA} or {TRUST_STORE}."
+        ));
+        Ok(())
+    }
+
+    /// Whether the cluster has no authority yet. Nodes with bundles of two authorities could not reach each other.
+    fn is_new(&self) -> Result<bool> {
+        let is_reserved =
+            |name: &&str| [AUTHORITY, CA, ADMIN, TRUST_STORE].iter().any(|it| it.eq_ignore_ascii_case(name));
+        if let Some(name) = self.nodes.iter().map(|node| node.name.as_str()).find(is_reserved) {
+            return Err(about(&self.path.join(name), "this name is reserved; give the [[node]] another name"));
+        }
+        let home = self.path.join(AUTHORITY);
+        let inner = fs::read_dir(self.path).into_iter().flatten().flatten().map(|entry| entry.path());
+        let files = inner.chain(self.installed.iter().cloned()).flat_map(|it| FILES.map(|name| it.join(name)));
+        match files.chain([CA, ADMIN, TRUST_STORE].map(|name| self.path.join(name))).find(|file| file.exists()) {
+            Some(file) if is_missing(&home) => Err(CertError::Refused(format!(
+                "{} exists, but {} does not; run this command where the authority is, or name its place with --dir. \
+                 A second authority would not work with the first one",
+                file.display(),
+                home.display()
+            ))),
+            _ => Ok(is_missing(&home)),
+        }
+    }
+
+    fn begin(&mut self, trusted: &[Der], signer: Option<&Signer>) -> Result<()> {
+        make_directory(self.path).map_err(|error| about(self.path, error))?;
+        let _lock = self.lock()?;
+        let (draft, home) = (self.path.join(".authority.new"), self.path.join(AUTHORITY));
+        let secrets = Secrets::new(issue::password)?;
+        let write = || {
+            if draft.exists() {
+                fs::remove_dir_all(&draft)?;
+            }
+            make_directory(&draft)?;
+            signer.map_or(Ok(()), |it| create_whole(&draft.join(CA_KEY), it.key_pem().as_bytes(), 0o600))?;
+            create_whole(&draft.join(CA), &pem_of(trusted), 0o600)?;
+            create_whole(&draft.join(SECRETS), &serde_json::to_vec_pretty(&secrets)?, 0o600)?;
+            // It fails if another command has made an authority meanwhile.
+            fs::rename(&draft, &home)?;
+            File::open(self.path)?.sync_all()
+        };
+        write().map_err(|error| about(&home, error))?;
+        self.changes.notes.push(format!(
+            "Keep {} secret, and back it up: adding a node and renewing need it, but no node does.\n\
+             Clients need {CA}, or {TRUST_STORE} (password {PUBLIC_PASSWORD}). {ADMIN} logs Kafka's tools in as admin.",
+            home.display()
+        ));
+        self.changes.written.push((home, false));
+        Ok(())
+    }
+
+    fn lock(&self) -> Result<Flock<File>> {
+        let directory = File::open(self.path).map_err(|error| about(self.path, error))?;
+        Flock::lock(directory, FlockArg::LockExclusive).map_err(|(_, error)| about(self.path, error))
+    }
+
+    fn open(&self) -> Result<Authority> {
+        if self.is_new()? {
+            return Err(about(self.path, "there is no authority; name its place with --dir, or run cert create"));
+        }
+        let (lock, home) = (self.lock()?, self.path.join(AUTHORITY));
+        let file = home.join(SECRETS);
+        // The parser's message could quote a secret.
+        let secrets = serde_json::from_slice(&read_file(&file)?).map_err(|_| about(&file, "the file is damaged"))?;
+        Ok(Authority { secrets, trusted: read::pem_certificates(&home.join(CA))?, _lock: lock })
+    }
+
+    /// The authority's key, the index of its certificate among the trusted ones, and the days that this has left.
+    fn signer(&self, authority: &Authority, Node { name, .. }: &Node) -> Result<(Signer, usize, u32)> {
+        let file = self.path.join(AUTHORITY).join(CA_KEY);
+        if is_missing(&file) {
+            let text = format!("there is no such file; restore it, or use kafka-node cert import {name}");
+            return Err(about(&file, text));
+        }
+        let foreign = || about(&file, "this is not the key that cert create has made");
+        let signer = Signer::from_key(read::pem_key(&file)?.secret_der()).ok_or_else(foreign)?;
+        let index = authority.trusted.iter().position(|it| is_issued_by(it, &signer)).ok_or_else(foreign)?;
+        let own = chain::parse(&authority.trusted[index])?;
+        if chain::verify_dates(&own, self.now) == Err(AccessError::NotYetValid) {
+            return Err(about(self.path, "the authority is not valid yet; correct the clock of this machine"));
+        }
+        let left = (own.validity().not_after.timestamp() - self.now.as_secs().cast_signed()) / i64::from(DAY);
+        Ok((signer, index, left.try_into().unwrap_or(0)))
+    }
+
+    fn bundle(&self, node: &Node) -> PathBuf {
+        self.path.join(node.name.as_str())
+    }
+
+    fn present(&self, authority: &Authority, node: &Node) -> Result<Option<Identity>> {
+        let bundle = self.bundle(node);
+        (!is_missing(&bundle.join(KEY_STORE))).then(|| read::identity(&bundle, &authority.secrets.store)).transpose()
+    }
+
+    fn complete_clients(&mut self, Authority { secrets, trusted, .. }: &Authority) -> Result<()> {
+        let store = self.path.join(TRUST_STORE);
+        self.add(&self.path.join(CA), &pem_of(trusted), 0o644)?;
+        self.add(&store, &issue::trust_store(trusted, PUBLIC_PASSWORD)?, 0o644)?;
+        self.add(&self.path.join(ADMIN), secrets.admin_properties(&store.to_string_lossy()).as_bytes(), 0o600)
+    }
+
+    fn complete_bundle(&mut self, authority: &Authority, node: &Node, own: &Identity) -> Result<()> {
+        let (bundle, Authority { secrets, trusted, .. }) = (self.bundle(node), authority);
+        make_directory(&bundle).map_err(|error| about(&bundle, error))?;
+        self.add(&bundle.join(KEY_STORE), &issue::key_store(own, &secrets.store)?, 0o600)?;
+        self.add(&bundle.join(TRUST_STORE), &issue::trust_store(trusted, &secrets.store)?, 0o600)?;
+        secrets.files().iter().try_for_each(|(name, text)| self.add(&bundle.join(name), text.as_bytes(), 0o600))
+    }
+
+    fn replace_key(&mut self, authority: &Authority, node: &Node, new: &Identity) -> Result<()> {
+        if let Some(old) = self.present(authority, node)? {
+            self.replace(&self.bundle(node).join(KEY_STORE), &issue::key_store(new, &authority.secrets.store)?)?;
+            let names = |it: &Identity| (tls::subject(&it.chain[0]), read::names_in(&it.chain[0]));
+            self.changes.notes.push(match names(&old) == names(new) {
+                true => format!("{} serves the new certificate about a minute later, without a restart.", node.name),
+                false => format!("{} needs kafka-node roll restart, because its names have changed.", node.name),
+            });
+        }
+        self.complete_bundle(authority, node, new)
+    }
+
+    /// The authority's own list is last, so that `import` relies on it only when all stores have it.
+    fn spread_trust(&mut self, Authority { secrets, trusted, .. }: &Authority) -> Result<()> {
+        let of_nodes = issue::trust_store(trusted, &secrets.store)?;
+        self.nodes.iter().try_for_each(|node| self.replace(&self.bundle(node).join(TRUST_STORE), &of_nodes))?;
+        self.replace(&self.path.join(TRUST_STORE), &issue::trust_store(trusted, PUBLIC_PASSWORD)?)?;
+        self.replace(&self.path.join(CA), &pem_of(trusted))?;
+        self.replace(&self.path.join(AUTHORITY).join(CA), &pem_of(trusted))
+    }
+
+    fn add(&mut self, file: &Path, content: &[u8], mode: u32) -> Result<()> {
+        if !file.exists() {
+            create_whole(file, content, mode).map_err(|error| about(file, error))?;
+            self.changes.written.push((file.to_owned(), false));
+        }
+        Ok(())
+    }
+
+    /// Keeps the owner, because a node may run with this very file.
+    fn replace(&mut self, file: &Path, content: &[u8]) -> Result<()> {
+        if !is_missing(file) {
+            edit_whole(file, content).map_err(|error| about(file, error))?;
+            self.changes.written.push((file.to_owned(), true));
+        }
+        Ok(())
+    }
+}
+
+fn is_issued_by(der: &Der, signer: &Signer) -> bool {
+    chain::parse(der).is_ok_and(|it| it.issuer().to_string() == format!("CN={}", signer.name()))
+}
+
+fn pem_of(certificates: &[Der]) -> Vec<u8> {
+    certificates.iter().flat_map(|it| issue::pem("CERTIFICATE", it).into_bytes()).collect()
+}
+
+fn make_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
