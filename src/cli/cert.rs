@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand, value_parser};
 use tokio_rustls::rustls::pki_types::UnixTime;
 
-use crate::config::{self, Node, Source};
+use crate::config::{self, Config, Node, Source};
 use crate::security::bundles::{CertError, Changes, Directory, FILES, Summary, summaries};
 use crate::security::file::is_missing;
 use crate::setup::quoted;
@@ -19,7 +19,7 @@ use super::common::{fail, print, table};
 #[derive(Clone, Debug, Args)]
 pub(super) struct CertArgs {
     #[command(subcommand)]
-    command: CertCommand,
+    command: Option<CertCommand>,
     /// Directory of the authority and the bundles [default: certs, next to the configuration file]
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<PathBuf>,
@@ -64,7 +64,7 @@ enum CertCommand {
         /// PEM file with the certificate of the authority
         file: PathBuf,
     },
-    /// Show when the certificates on this machine expire
+    /// Show when the certificates on this machine expire; the default
     Show {
         /// Print JSON
         #[arg(long)]
@@ -85,8 +85,7 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         Err(errors) => return fail(Exit::BadConfig, &errors.to_string()),
     };
     let nodes: Vec<Node> = configs.iter().map(|config| config.this_node().clone()).collect();
-    let installed: Vec<PathBuf> =
-        nodes.iter().map(|it| Path::new("/etc/kafka-node/certs").join(it.name.as_str())).collect();
+    let installed: Vec<PathBuf> = configs.into_iter().map(|config| config.security.bundle).collect();
     let path = args.dir.clone().unwrap_or_else(|| source.path.with_file_name("certs"));
     let path = std::path::absolute(&path).unwrap_or(path);
     let (now, changes) = (UnixTime::now(), Changes::default());
@@ -95,7 +94,7 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         let node = nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
         node.ok_or_else(|| CertError::Refused(format!("the configuration has no [[node]] with the name {name:?}")))
     };
-    let result = match &args.command {
+    let result = match args.command.as_ref().unwrap_or(&CertCommand::Show { json: false }) {
         CertCommand::Show { json } => return show(&directory, args.dir.is_none(), *json),
         CertCommand::Create(lifetime) => directory.create(lifetime.days),
         CertCommand::Renew { names, lifetime } => {
@@ -107,12 +106,12 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         CertCommand::Trust { file } => directory.trust(file),
     };
     if result.is_ok() || !directory.changes.written.is_empty() {
-        print(&report(&directory));
+        print(&report(&directory, config::load(source).ok().as_ref().map(Config::this_node)));
     }
     result.map_or_else(|error| fail(Exit::No, &format!("error: {error}")), |()| Exit::Yes)
 }
 
-fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>) -> String {
+fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, this: Option<&Node>) -> String {
     let written_in = |folder: &Path| changes.written.iter().filter(|(it, _)| it.parent() == Some(folder)).count();
     let line = |(file, replaced): &(PathBuf, bool)| {
         let whole = file.parent().filter(|folder| written_in(folder) == FILES.len());
@@ -123,8 +122,7 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>) -> 
     if lines.is_empty() {
         lines.push(format!("nothing was changed in {}", path.display()));
     }
-    let mut heading =
-        Some("\nCopy each bundle to its node, unless it is there already, and run kafka-node setup there:");
+    let mut heading = Some("\nCopy each bundle to its node. After the first copy, run kafka-node setup there:");
     for (node, target) in nodes.iter().zip(*installed) {
         let (bundle, host) = (path.join(node.name.as_str()), &node.address);
         if written_in(&bundle) > 0 {
@@ -132,7 +130,10 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>) -> 
             let [from, to] = [&bundle, target].map(|it| quoted(&it.to_string_lossy()));
             let bare = host.trim_matches(['[', ']']);
             lines.extend(heading.take().map(str::to_owned));
-            lines.push(format!("  ssh root@{bare} mkdir -p {} && scp {from}/* root@{host}:{to}/", quoted(&to)));
+            lines.push(match bundle == *target && this.is_some_and(|this| this.name == node.name) {
+                true => format!("  # {} is this machine, and has its bundle", node.name),
+                false => format!("  ssh root@{bare} mkdir -p {} && scp {from}/* root@{host}:{to}/", quoted(&to)),
+            });
         }
     }
     [lines.join("\n"), changes.notes.join("\n")].join("\n\n").trim_end().to_owned()

@@ -16,6 +16,7 @@ use crate::cluster::watch::logins::{self, Keytab};
 use crate::config::Config;
 use crate::machine::host::as_root;
 use crate::model::Role;
+use crate::security::bundles;
 use crate::security::file::is_missing;
 use crate::security::jaas::JaasFile;
 use crate::security::providers::provided;
@@ -28,7 +29,10 @@ const CREATE_REMEDY: &str = "create or correct the file, and let the user of the
 /// Checks every file with a secret that the configuration names. `user` is the user that runs the service.
 pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
     let (mut found, mut files) = (Vec::new(), BTreeSet::new());
-    for file in &config.secrets.files {
+    let of_bundle = config.security.enabled.then(|| unreadable_bundle(&config.security.bundle, user)).flatten();
+    for file in
+        config.secrets.files.iter().filter(|it| of_bundle.is_none() || !it.path.starts_with(&config.security.bundle))
+    {
         match (&file.problem, file.is_credential) {
             (Some(problem), false) => {
                 found.push(Finding::new(Weight::Refuse, UNREADABLE, problem.clone(), CREATE_REMEDY))
@@ -92,7 +96,15 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
         let fails = finding.code == UNREADABLE && metadata.mode() & 0o040 == 0 && needed.contains(file);
         Some(if fails { Finding { weight: Weight::Refuse, ..finding } } else { finding })
     }));
-    found
+    of_bundle.into_iter().chain(found).collect()
+}
+
+fn unreadable_bundle(bundle: &Path, user: &str) -> Option<Finding> {
+    let (problem, remedy) = bundles::lacks(bundle).map(|it| (it, bundles::REMEDY)).or_else(|| {
+        let obstacle = bundles::FILES.iter().find_map(|name| closed_to(user, &bundle.join(name)))?;
+        Some((format!("is closed to the user {user} by the mode of {}", obstacle.display()), "run kafka-node setup"))
+    })?;
+    Some(Finding::new(Weight::Refuse, UNREADABLE, format!("the bundle {} {problem}", bundle.display()), remedy))
 }
 
 fn unreadable_keytab(Keytab { path, is_needed }: &Keytab, user: &str) -> Option<Finding> {

@@ -8,6 +8,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod bundle;
 mod cluster_id;
 mod firewall;
 mod hosts;
@@ -86,6 +87,7 @@ impl<'a> Machine<'a> {
             steps.extend(self.directory(path, max_mode, why, owner));
         }
         steps.extend(self.config.kafka.log_dirs.iter().filter_map(|path| self.lost_and_found(path)));
+        steps.extend(self.config.security.enabled.then(|| self.bundle(owner)));
         let forbidden = survey::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {
             let what = format!("paths that the unit blocks ({})", finding.code);

@@ -1,7 +1,8 @@
 //! The program and its parts with real processes, pipes and sockets. A script takes the place of the JVM, so these
-//! tests need nothing but cargo.
+//! tests need nothing but cargo and openssl.
 
 mod adoption;
+mod cert;
 mod cli;
 mod expired;
 mod guard;

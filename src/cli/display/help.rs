@@ -65,11 +65,12 @@ watchdog off --cluster --for 2h --because "load test"
 watchdog on --cluster
 watchdog status --json
 setup --kafka kafka_2.13-3.9.1.tgz
+cert
 cert create
 cert renew kafkanode2
 cert import kafkanode1 --cert node1.pem --key node1.key --ca ca.pem
 cert trust ca.pem
-cert show
+cert show --json
 import --out kafkanode1.toml
 takeover --dry-run
 run --config test.toml --node kafkanode1

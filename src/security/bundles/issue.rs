@@ -1,6 +1,4 @@
-//! Makes keys, certificates, passwords and PKCS12 stores.
-//!
-//! Effects: random numbers.
+//! Makes keys, certificates, passwords and PKCS12 stores. Its random numbers come from the kernel, through `ring`.
 
 use std::time::Duration;
 

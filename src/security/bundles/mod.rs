@@ -22,6 +22,7 @@ use thiserror::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::config::Node;
+use crate::config::security::{KAFKA_LOGIN, KEY_STORE, STORE_PASSWORD, TRUST_STORE, ZOOKEEPER_JAAS};
 use crate::machine::atomic_write::{create_whole, edit_whole};
 
 use super::access::AccessError;
@@ -33,12 +34,9 @@ use issue::Signer;
 pub(crate) use read::{Summary, summaries};
 use secrets::{PUBLIC_PASSWORD, Secrets};
 
-pub(crate) const KEY_STORE: &str = "keystore.p12";
-pub(crate) const TRUST_STORE: &str = "truststore.p12";
-pub(crate) const STORE_PASSWORD: &str = "store.password";
-pub(crate) const KAFKA_LOGIN: &str = "kafka.login";
-pub(crate) const ZOOKEEPER_JAAS: &str = "zookeeper.jaas";
-
+/// What to do about a missing bundle.
+pub(crate) const REMEDY: &str =
+    "run kafka-node cert create on one machine, the same for all nodes, and copy this node's bundle as it says";
 pub(crate) const FILES: [&str; 5] = [KEY_STORE, TRUST_STORE, STORE_PASSWORD, KAFKA_LOGIN, ZOOKEEPER_JAAS];
 const AUTHORITY: &str = "authority";
 const CA: &str = "ca.pem";
@@ -65,6 +63,13 @@ pub(crate) enum CertError {
 
 fn about(file: &Path, problem: impl Display) -> CertError {
     CertError::Refused(format!("{}: {problem}", file.display()))
+}
+
+/// What is missing in a bundle, as the end of a sentence about it.
+pub(crate) fn lacks(bundle: &Path) -> Option<String> {
+    let missing: Vec<&str> = FILES.into_iter().filter(|name| is_missing(&bundle.join(name))).collect();
+    let text = if is_missing(bundle) { "does not exist".to_owned() } else { format!("lacks {}", missing.join(", ")) };
+    (!missing.is_empty()).then_some(text)
 }
 
 /// What a command has done, also if it has failed later.
@@ -294,7 +299,10 @@ impl Directory<'_> {
             self.replace(&self.bundle(node).join(KEY_STORE), &issue::key_store(new, &authority.secrets.store)?)?;
             let names = |it: &Identity| (tls::subject(&it.chain[0]), read::names_in(&it.chain[0]));
             self.changes.notes.push(match names(&old) == names(new) {
-                true => format!("{} serves the new certificate about a minute later, without a restart.", node.name),
+                true => format!(
+                    "{} serves the new certificate a minute after it has the file, without a restart.",
+                    node.name
+                ),
                 false => format!("{} needs kafka-node roll restart, because its names have changed.", node.name),
             });
         }

@@ -1,6 +1,4 @@
-//! Reads bundles and PEM files, and compares a certificate with its node.
-//!
-//! Effects: reads files, through `security::file`.
+//! Reads bundles and PEM files, and compares a certificate with its node. It has effects through `security::file`.
 
 use std::net::IpAddr;
 use std::path::Path;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::security::{ADMIN_USER, NODE_USER};
 use crate::plan::properties::escape_value;
 
 use super::{KAFKA_LOGIN, Result, STORE_PASSWORD, ZOOKEEPER_JAAS};
@@ -29,7 +30,8 @@ impl Secrets {
     pub fn files(&self) -> [(&'static str, String); 3] {
         let Secrets { store, node, admin, zookeeper, quorum } = self;
         let login = format!(
-            "{PLAIN} username=\"kafka-node\" password=\"{node}\" user_kafka-node=\"{node}\" user_admin=\"{admin}\";\n"
+            "{PLAIN} username=\"{NODE_USER}\" password=\"{node}\" user_{NODE_USER}=\"{node}\" \
+             user_{ADMIN_USER}=\"{admin}\";\n"
         );
         let jaas = format!(
             "Server {{ {DIGEST} user_kafka=\"{zookeeper}\"; }};\n\
@@ -43,7 +45,7 @@ impl Secrets {
     pub fn admin_properties(&self, trust_store: &str) -> String {
         format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n\
-             sasl.jaas.config={PLAIN} username=\"admin\" password=\"{}\";\n\
+             sasl.jaas.config={PLAIN} username=\"{ADMIN_USER}\" password=\"{}\";\n\
              ssl.truststore.type=PKCS12\nssl.truststore.location={}\nssl.truststore.password={PUBLIC_PASSWORD}\n",
             self.admin,
             escape_value(trust_store)

@@ -86,6 +86,7 @@ impl Fakes {
         match word {
             "--owner=kafka" => format!("--owner={uid}"),
             "--group=kafka" => format!("--group={gid}"),
+            ":kafka" => format!(":{gid}"),
             "kafka:kafka" => format!("{uid}:{gid}"),
             word if word.starts_with('/') && !Path::new(word).starts_with(&self.root) => {
                 format!("{}{word}", self.root.display())

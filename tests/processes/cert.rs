@@ -1,0 +1,168 @@
+//! `kafka-node cert` on a machine that is no node. `tests/kafka` lets Java and librdkafka judge the results.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const ONE: &str = "[[node]]\nname = 'one'\nid = 1\naddress = '127.0.0.2'\nadvertised = 'One.example'\n";
+const TWO: &str = "[[node]]\nname = 'two'\nid = 2\naddress = '::1'\n";
+
+struct Desk(TempDir);
+
+impl Desk {
+    fn new(nodes: &str) -> Desk {
+        let desk = Desk(tempfile::tempdir().expect("a directory"));
+        desk.configure(nodes);
+        desk
+    }
+
+    fn configure(&self, nodes: &str) {
+        let text = format!("{nodes}[security]\nenabled = true\nbundle = {:?}\n", self.at("installed-{node}"));
+        fs::write(self.at("kafka-node.toml"), text).expect("written");
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.at("certs").join(name)).expect(name)
+    }
+
+    #[track_caller]
+    fn run(&self, line: &str, code: i32, wanted: &str) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
+        command.arg("--config=kafka-node.toml").args(line.split(' ')).current_dir(self.0.path());
+        let output = command.output().expect("kafka-node");
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(code) && said.contains(wanted), "{line}: {}\n{said}", output.status);
+        said
+    }
+
+    fn shown(&self, node: Option<&str>) -> Value {
+        let all: Value = serde_json::from_str(&self.run("cert show --json", 0, "")).expect("JSON");
+        all["certificates"].as_array().expect("a list").iter().find(|it| it["node"] == json!(node)).expect("it").clone()
+    }
+
+    fn shell(&self, script: &str) {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script, "sh", "IP:127.0.0.2,DNS:one.example"]).current_dir(self.0.path());
+        let output = shell.output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+#[test]
+fn create_makes_only_what_is_missing() {
+    // The cluster's id is still missing, and an earlier command was interrupted.
+    let desk = Desk::new(&format!("controller.combined = true\n{ONE}"));
+    desk.shell("mkdir -p certs/.authority.new; touch certs/.authority.new/ca.key");
+    let said = desk.run("cert create", 0, "/certs/one/* root@127.0.0.2:");
+    let secrets: Value = serde_json::from_slice(&desk.read("authority/secrets.json")).expect("JSON");
+    assert!(secrets.as_object().expect("a map").values().all(|it| !said.contains(it.as_str().expect("text"))));
+    for (name, mode) in [("authority", 0o700), ("one", 0o700), ("one/kafka.login", 0o600), ("admin.properties", 0o600)]
+    {
+        assert_eq!(desk.at("certs").join(name).metadata().expect(name).permissions().mode() & 0o777, mode, "{name}");
+    }
+    let before = desk.read("one/keystore.p12");
+    desk.run("cert create", 0, "nothing was changed");
+    desk.shell("rm certs/one/zookeeper.jaas");
+    desk.configure(&format!("{ONE}{TWO}"));
+    desk.run("cert create", 0, "root@[::1]:");
+    assert_eq!(desk.read("one/keystore.p12"), before);
+    assert_eq!(desk.read("one/zookeeper.jaas"), desk.read("two/zookeeper.jaas"));
+    assert_eq!(desk.shown(Some("one"))["names"], json!(["127.0.0.2", "one", "one.example"]));
+    assert_eq!(desk.shown(Some("two"))["names"], json!(["::1", "two"]));
+}
+
+#[test]
+fn a_cluster_never_gets_a_second_authority() {
+    let desk = Desk::new(ONE);
+    desk.run("cert renew", 1, "there is no authority");
+    desk.run("cert create", 0, "");
+    desk.shell("rm certs/authority/ca.key");
+    desk.run("cert create", 0, "nothing was changed");
+    desk.run("cert renew", 1, "restore it");
+    desk.shell("rm -r certs/authority certs/*.*");
+    desk.run("cert create", 1, "second authority");
+    // A node has only its own bundle.
+    desk.shell("mv certs/one installed-one; rmdir certs");
+    desk.run("cert create", 1, "second authority");
+    assert_eq!(desk.shown(Some("one"))["subject"], "CN=one");
+    Desk::new(&ONE.replace("'one'", "'authority'")).run("cert create", 1, "reserved");
+}
+
+#[test]
+fn renew_keeps_the_names_unless_one_is_missing() {
+    let desk = Desk::new(ONE);
+    desk.run("cert create --days 5", 0, "");
+    let before = desk.shown(Some("one"));
+    desk.shell("chmod 640 certs/one/keystore.p12");
+    desk.configure(&ONE.replace("One.example", "address"));
+    desk.run("cert renew one three", 1, "no [[node]]");
+    desk.run("cert renew one", 0, "without a restart");
+    let after = desk.shown(Some("one"));
+    assert!(after["names"] == before["names"] && after["days_left"].as_i64() > Some(700), "{after}");
+    desk.shell("test $(stat -c %a certs/one/keystore.p12) = 640");
+    desk.configure(&ONE.replace("One.example", "new.example"));
+    desk.run("cert create", 0, "\nwarning: one: ");
+    desk.run("cert show", 1, "not valid for new.example");
+    desk.run("cert renew", 0, "roll restart");
+    desk.run("cert show", 0, "new.example");
+}
+
+#[test]
+fn an_authority_that_expires_is_renewed_and_its_old_certificate_still_works() {
+    let desk = Desk::new(ONE);
+    desk.run("cert create", 0, "");
+    desk.shell(
+        "openssl x509 -in certs/ca.pem -signkey certs/authority/ca.key -days 9 -out old.pem
+        cp old.pem certs/authority/ca.pem",
+    );
+    desk.configure(&format!("{ONE}{TWO}"));
+    desk.run("cert create", 1, "cert renew first");
+    desk.run("cert renew", 0, "The authority was renewed too");
+    assert!(desk.shown(None)["days_left"].as_i64() > Some(3600));
+    desk.shell(
+        "openssl pkcs12 -in certs/two/keystore.p12 -passin file:certs/two/store.password -nokeys -out two.pem
+        openssl verify -x509_strict -purpose sslserver -CAfile old.pem two.pem
+        openssl verify -purpose sslclient -attime $(($(date +%s) - 50000)) -CAfile certs/ca.pem two.pem",
+    );
+}
+
+#[test]
+fn import_takes_pem_as_people_save_it_and_refuses_what_would_not_work() {
+    let desk = Desk::new(&format!("{ONE}{TWO}"));
+    desk.shell(include_str!("../stores/foreign.sh"));
+    let import = |node: &str, cert: &str, key: &str, code, wanted: &str| {
+        desk.run(&format!("cert import {node} --cert {cert} --key {key} --ca root.pem"), code, wanted)
+    };
+    import("two", "ec.pem", "ec.key", 1, "not valid for");
+    import("one", "ec.pem", "middle.key", 1, "key");
+    import("one", "ec.pem", "sealed.key", 1, "encrypted");
+    import("one", "ec.key", "ec.pem", 1, "expected certificates");
+    import("one", "alone.pem", "ec.key", 1, "intermediate certificate is missing");
+    assert!(!desk.at("certs").exists());
+    import("one", "rsa.pem", "rsa.key", 0, "created");
+    assert_eq!(desk.shown(Some("one"))["subject"], "CN=rsa");
+    import("one", "rsa.pem", "rsa.key", 0, "without a restart");
+    desk.run("cert create", 1, "cert import two");
+
+    desk.shell("rm -r certs");
+    desk.run("cert create", 0, "");
+    import("one", "ec.pem", "ec.key", 1, "cert trust");
+    desk.run("cert trust root.pem", 0, "two/truststore.p12");
+    import("one", "ec.pem", "ec.key", 0, "roll restart");
+    desk.run("cert renew", 0, "one has another authority");
+    assert_eq!(desk.shown(Some("one"))["subject"], "CN=ec");
+}
+
+#[test]
+fn check_names_the_command_for_a_missing_bundle() {
+    let said = Desk::new(ONE).run("--node=one check", 1, "kafka-node cert create");
+    assert_eq!(said.matches("secret-unreadable").count(), 1, "{said}");
+}
