@@ -3,6 +3,7 @@
 
 pub mod archives;
 mod bed;
+mod certificates;
 mod claims;
 mod kraft;
 mod long;

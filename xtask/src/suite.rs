@@ -15,7 +15,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::{self, cargo};
-use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, LINTIAN, RPMBUILD};
+use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCAT, LINTIAN, RPMBUILD};
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::{files, package, testbed};
@@ -53,7 +53,7 @@ pub struct Options {
 /// The steps of the test command, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 enum Step {
-    /// Download Kafka, ZooKeeper, Java 11, Java 17 and promtool into the cache; install the other programs that tests
+    /// Download Kafka, ZooKeeper, Java 8, 11, 17 and promtool into the cache; install the other programs that tests
     /// run
     Fetch,
     /// cargo fmt --check
@@ -157,7 +157,7 @@ struct Suite<'a> {
 }
 
 /// The environment variables that tell the tests where the downloads are.
-type Variables = [(&'static str, PathBuf); 8];
+type Variables = [(&'static str, PathBuf); 9];
 
 impl Suite<'_> {
     fn perform(&mut self, step: Step) -> Result<String> {
@@ -279,7 +279,7 @@ fn simulations(task: &Task) -> Command {
 /// Downloads what the tests on real JVMs need.
 fn fetch_all(task: &Task) -> Result<Variables> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL];
+    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, KCAT];
     fetch::programs(task, &programs, "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
@@ -287,6 +287,7 @@ fn fetch_all(task: &Task) -> Result<Variables> {
         ("KAFKA_NODE_TEST_KAFKA_3_6_HOME", fetch::release(task, KAFKA_3_6)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_7_HOME", fetch::release(task, KAFKA_3_7)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_4_HOME", fetch::release(task, KAFKA_4)?.kafka_home),
+        ("KAFKA_NODE_TEST_JAVA_8", fetch::java(task, 8)?),
         ("KAFKA_NODE_TEST_JAVA_11", fetch::java(task, 11)?),
         ("KAFKA_NODE_TEST_JAVA_17", fetch::java(task, 17)?),
         ("KAFKA_NODE_TEST_PROMTOOL", fetch::prometheus(task, "promtool")?),
