@@ -39,8 +39,7 @@ fn any_text_of_the_inventory_arrives_in_the_configuration() {
     let entry = json!({ "address": "192.0.2.2", "properties": { "broker.rack": "a" } });
     let hosts = json!({ "k2": { "kafka_node_id": "2", "kafka_node_entry": entry }, "k1": { "kafka_node_id": 1 } });
     let python = "{{ ansible_playbook_python }}";
-    let variables =
-        json!({ "kafka_node_group": "kafka", "kafka_node_config": config, "ansible_python_interpreter": python });
+    let variables = json!({ "kafka_node_group": "kafka", "kafka_node_config": config, "kafka_node_certs": "certs", "ansible_python_interpreter": python });
     let (inventory, file) = (dir.path().join("inventory.json"), dir.path().join("kafka-node.toml"));
     fs::write(&inventory, json!({ "kafka": { "hosts": hosts, "vars": variables } }).to_string()).expect("written");
     let arguments = format!("src={ANSIBLE}/roles/kafka_node/templates/kafka-node.toml.j2 dest={}", file.display());
@@ -58,6 +57,7 @@ fn any_text_of_the_inventory_arrives_in_the_configuration() {
         "node": [{ "name": "k1", "id": 1 }, second],
         "cluster": { "name": "007" },
         "kafka": kafka,
+        "security": { "enabled": true },
         "zookeeper": { "environment": { "A": "1" } },
     });
     assert_eq!(found, expected, "{text}");
@@ -144,4 +144,45 @@ fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
     assert!(failure.contains("This cannot be undone: it deletes orders."), "{failure}");
     assert_eq!(calls(&dir), ["k2 apply --dry-run --json"]);
     assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json");
+}
+
+#[test]
+fn the_role_makes_and_copies_bundles_once_adds_a_node_and_makes_no_second_authority() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = |name: &str| dir.path().join(name);
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_kafka-node"), at("kafka-node")).expect("a link");
+    let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": "bundles" } }]);
+    let environment = json!({ "PATH": "{{ playbook_dir }}:/usr/bin:/bin" });
+    let play = json!([{ "hosts": "kafka", "any_errors_fatal": true, "gather_facts": false, "environment": environment, "tasks": tasks }]);
+    fs::write(at("play.yml"), play.to_string()).expect("written");
+    let run = |hosts: serde_json::Value, certs: &str| {
+        fs::write(at("inventory.json"), json!({ "kafka": { "hosts": hosts } }).to_string()).expect("written");
+        let variables = json!({
+            "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+            "kafka_node_certs": certs,
+            "kafka_node_config": { "security": { "bundle": at("hosts/{node}") } },
+            "kafka_node_owner": { "user": nix::unistd::getuid().to_string(), "group": nix::unistd::getgid().to_string() },
+        });
+        let mut ansible = Command::new("ansible-playbook");
+        ansible.args(["--connection=local", "--inventory=inventory.json", "play.yml", "--diff", "-vvv"]);
+        ansible.args(["--extra-vars", &variables.to_string()]).current_dir(dir.path()).env("HOME", dir.path());
+        ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
+        let said = ansible.stdin(Stdio::null()).output().expect("Ansible");
+        (said.status.success(), String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
+    };
+    let read = |name: &str| fs::read(at(name)).expect(name);
+    let (is_done, said) = run(json!({ "k1": { "kafka_node_id": 1 } }), "certs");
+    assert!(is_done && !said.contains(String::from_utf8_lossy(&read("hosts/k1/store.password")).trim()), "{said}");
+
+    // The first host runs the command, so nothing changes for k1.
+    let both =
+        json!({ "k0": { "kafka_node_id": 2, "kafka_node_entry": { "name": "new" } }, "k1": { "kafka_node_id": 1 } });
+    let (is_done, said) = run(both.clone(), "certs");
+    assert!(is_done && said.lines().any(|line| line.starts_with("k1 ") && line.contains("changed=0")), "{said}");
+    assert_eq!(read("hosts/new/keystore.p12"), read("certs/new/keystore.p12"));
+    assert_eq!(read("hosts/new/kafka.login"), read("hosts/k1/kafka.login"));
+
+    fs::remove_dir_all(at("hosts/new")).expect("removed");
+    let (is_done, said) = run(both, "lost");
+    assert!(!is_done && said.contains("Restore that directory") && !at("lost").exists(), "{said}");
 }

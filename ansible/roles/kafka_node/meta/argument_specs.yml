@@ -14,6 +14,10 @@ argument_specs:
         description: The tables of kafka-node.toml, except for the nodes. It must be the same for all hosts.
         type: dict
         default: {}
+      kafka_node_certs:
+        description: A directory on the control machine for the authority and the bundles. It secures the cluster.
+        type: str
+        default: ""
       kafka_node_package:
         description: A .deb or .rpm on the control machine, or the name of the package in a repository of the hosts.
         type: str

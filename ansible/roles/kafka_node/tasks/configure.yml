@@ -28,6 +28,10 @@
     quiet: true
   when: kafka_node_runs | bool
 
+- name: Make and copy the certificates and passwords
+  ansible.builtin.import_tasks: bundles.yml
+  when: kafka_node_certs | length > 0
+
 # A node loads the file at its next boot, so the question comes before any host has it.
 - name: Check that the change can be undone
   ansible.builtin.import_tasks: preview.yml
