@@ -232,7 +232,11 @@ impl Settings<'_> {
             );
             return Err(AccessError::Settings(what));
         }
-        let key = match of_broker {
+        self.login_with(mechanism)
+    }
+
+    pub fn login_with(&self, mechanism: String) -> Result<LoginSettings, AccessError> {
+        let key = match self.listener.is_some() {
             true => format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()),
             false => "sasl.jaas.config".to_owned(),
         };

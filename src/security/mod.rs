@@ -12,6 +12,7 @@ pub(crate) mod keystore;
 pub(crate) mod keystore_cache;
 pub(crate) mod listener_stores;
 mod pem;
+pub(crate) mod principal;
 pub(crate) mod providers;
 pub(crate) mod tls;
 

@@ -22,7 +22,6 @@ use tokio_rustls::rustls::{
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
-use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::x509::AttributeTypeAndValue;
 
 use super::access::AccessError;
@@ -293,16 +292,36 @@ fn rejected(reason: AccessError) -> Error {
 /// The subject of a certificate as Java writes it: the most specific part first, as in `CN=broker1,O=lab`.
 pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = parse(certificate).ok()?;
-    let part = |part: &AttributeTypeAndValue<'_>| {
-        let name = oid2abbrev(part.attr_type(), oid_registry()).ok()?;
-        let value = part.as_str().ok()?;
-        let special = |c| matches!(c, ',' | '+' | '"' | '\\' | '<' | '>' | ';');
-        let escaped: String = value.chars().flat_map(|c| special(c).then_some('\\').into_iter().chain([c])).collect();
-        Some(format!("{name}={escaped}"))
-    };
-    let mut parts = certificate.subject().iter_attributes().map(part).collect::<Option<Vec<_>>>()?;
+    let parts = certificate.subject().iter();
+    let parts = parts.map(|part| Some(part.iter().map(attribute).collect::<Option<Vec<_>>>()?.join("+")));
+    let mut parts = parts.collect::<Option<Vec<_>>>()?;
     parts.reverse();
     Some(parts.join(","))
+}
+
+/// The rules of `sun.security.x509.AVA.toRFC2253String`.
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let name = match attribute.attr_type().to_id_string().as_str() {
+        "2.5.4.3" => "CN",
+        "2.5.4.6" => "C",
+        "2.5.4.7" => "L",
+        "2.5.4.8" => "ST",
+        "2.5.4.9" => "STREET",
+        "2.5.4.10" => "O",
+        "2.5.4.11" => "OU",
+        "0.9.2342.19200300.100.1.1" => "UID",
+        "0.9.2342.19200300.100.1.25" => "DC",
+        oid => {
+            let value = attribute.attr_value();
+            let encoded = encode(u8::try_from(value.tag().0).ok()?, &[value.data]);
+            return Some(encoded.iter().fold(format!("{oid}=#"), |text, byte| format!("{text}{byte:02x}")));
+        }
+    };
+    let value = attribute.as_str().ok()?;
+    let inner = value.len() - value.trim_start_matches(' ').len()..value.trim_end_matches(' ').len();
+    let is_special = |at, c| ",=+<>#;\"\\".contains(c) || !inner.contains(&at);
+    let escaped = value.char_indices().flat_map(|(at, c)| is_special(at, c).then_some('\\').into_iter().chain([c]));
+    Some(format!("{name}={}", escaped.collect::<String>()))
 }
 
 /// Java's rules (`sun.security.util.HostnameChecker`): an IP address must be among the alternative names. So must a

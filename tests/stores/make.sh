@@ -16,3 +16,7 @@ keytool -importkeystore -srckeystore aes.p12 -srcstorepass changeit -destkeystor
 purposes() { name=$1; shift; openssl req -x509 -key own.pem -subj /CN=test -days 36500 "$@" -out "$name.crt"; }
 purposes mail -addext nsCertType=email -addext extendedKeyUsage=emailProtection -addext keyUsage=keyEncipherment
 purposes gated -addext extendedKeyUsage=msSGC
+
+# For src/security/principal.rs.
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 -utf8 -multivalue-rdn \
+  -subj '/DC=lab/O=Müller, Inc./OU= a=b# /CN=n1+UID=u/emailAddress=a@b' -keyout - > subject.pem

@@ -1,0 +1,167 @@
+//! Which principal a JVM of this node has when it connects to a broker or a controller, by the rules of Kafka's
+//! `DefaultKafkaPrincipalBuilder`. It is read from rendered properties, so it is known before the JVM starts.
+//!
+//! Effects: through `file`, which reads key stores, JAAS files and the files of config providers.
+
+use crate::config::{CONTROLLER_MECHANISM, ControllerListener, DEFAULT_PROTOCOLS, MECHANISMS};
+use crate::model::Role;
+use crate::plan::Plan;
+use crate::plan::properties::parse;
+
+use super::access::{AccessError, Settings};
+use super::file::read_file;
+use super::jaas::JaasFile;
+use super::providers::resolved;
+use super::{keystore_cache, tls};
+
+/// The principal of a client with neither a login nor a certificate.
+pub(crate) const ANONYMOUS: &str = "User:ANONYMOUS";
+
+const DEFAULT_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
+
+/// The servers that a connection between nodes goes to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Peers {
+    Brokers,
+    Controllers,
+}
+
+/// The settings of a broker or a controller. Has no `Debug`, because it contains secrets.
+pub(crate) struct JvmSettings {
+    properties: Vec<(String, String)>,
+    pub jaas_file: Option<JaasFile>,
+}
+
+impl JvmSettings {
+    /// Those of the next start. `None` if this node has no such JVM. Blocks.
+    pub fn planned(plan: &Plan, role: Role) -> Option<JvmSettings> {
+        let service = plan.service(role)?;
+        let jaas_file = JaasFile::of(plan.config_of(role), service.role());
+        Some(JvmSettings::new(&parse(service.files.first()?.text.as_bytes()), jaas_file))
+    }
+
+    /// Blocks.
+    pub fn new(rendered: &[(String, String)], jaas_file: Option<JaasFile>) -> JvmSettings {
+        JvmSettings { properties: resolved(rendered, &mut read_file), jaas_file }
+    }
+
+    /// The principal of this JVM at `peers` that have the settings of `server`, as `super.users` must name it. Fails
+    /// with the reason why it is unknown. Blocks.
+    pub fn principal(&self, peers: Peers, server: &JvmSettings) -> Result<String, AccessError> {
+        let listener = self.listener_to(peers).ok_or_else(|| unknown("the listener has no security protocol"))?;
+        if server.is_anonymous(&listener)? {
+            return Ok(ANONYMOUS.to_owned());
+        }
+        let name = if listener.has_sasl() { self.user(peers, &listener) } else { self.subject(&listener, server) };
+        Ok(format!("User:{}", name?))
+    }
+
+    /// The listener that this JVM connects to.
+    pub fn listener_to(&self, peers: Peers) -> Option<ControllerListener> {
+        self.listener(match peers {
+            Peers::Controllers => self.get("controller.listener.names")?.split(',').next()?,
+            Peers::Brokers => {
+                let named = self.get("inter.broker.listener.name");
+                named.or(self.get("security.inter.broker.protocol")).unwrap_or("PLAINTEXT")
+            }
+        })
+    }
+
+    pub fn listener(&self, name: &str) -> Option<ControllerListener> {
+        ControllerListener::in_map(self.get("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), name.trim())
+    }
+
+    /// Whether every client of this JVM's `listener` is [`ANONYMOUS`].
+    pub fn is_anonymous(&self, listener: &ControllerListener) -> Result<bool, AccessError> {
+        let settings = self.on(listener);
+        if settings.get("principal.builder.class")?.is_some_and(|class| class != DEFAULT_BUILDER) {
+            return Err(unknown("principal.builder.class chooses the name"));
+        }
+        let asks = settings.get("ssl.client.auth")?.is_some_and(|it| !it.eq_ignore_ascii_case("none"));
+        Ok(!(listener.has_sasl() || listener.has_tls() && asks))
+    }
+
+    pub fn is_super_user(&self, principal: &str) -> bool {
+        self.get("super.users").is_some_and(|users| users.split(';').any(|user| user.trim() == principal))
+    }
+
+    /// The value of a property, unless it is empty.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.properties.iter().rfind(|it| it.0 == key).map(|it| it.1.trim()).filter(|value| !value.is_empty())
+    }
+
+    pub fn on<'a>(&'a self, listener: &'a ControllerListener) -> Settings<'a> {
+        Settings { properties: &self.properties, listener: Some(&listener.name), jaas_file: None }
+    }
+
+    fn user(&self, peers: Peers, listener: &ControllerListener) -> Result<String, AccessError> {
+        let key = if peers == Peers::Brokers { "sasl.mechanism.inter.broker.protocol" } else { CONTROLLER_MECHANISM };
+        let mechanism = self.get(key).unwrap_or("GSSAPI");
+        if !MECHANISMS.contains(&mechanism) || self.on(listener).get("sasl.client.callback.handler.class")?.is_some() {
+            return Err(unknown(&format!("only Kafka knows the user of this {mechanism} login")));
+        }
+        let content = self.jaas_file.as_ref().map(|file| read_file(&file.path));
+        let settings = Settings { jaas_file: self.jaas_file.as_ref().zip(content.as_ref()), ..self.on(listener) };
+        let user = settings.login_with(mechanism.to_owned())?.user;
+        if user.contains("${") { Err(unknown("the user name is a system property of the JVM")) } else { Ok(user) }
+    }
+
+    fn subject(&self, listener: &ControllerListener, server: &JvmSettings) -> Result<String, AccessError> {
+        if server.on(listener).get("ssl.principal.mapping.rules")?.is_some_and(|rules| rules != "DEFAULT") {
+            return Err(unknown("ssl.principal.mapping.rules chooses the name"));
+        }
+        let store = self.on(listener).store("keystore")?.ok_or_else(|| unknown("ssl.keystore.location is not set"))?;
+        let keys = keystore_cache::read(&store, store.bytes(&mut read_file)?).map_err(|error| store.error(error))?;
+        let mut subjects = keys.identities.iter().map(|key| tls::subject(key.chain.first()?));
+        let first = subjects.next().flatten().filter(|first| subjects.all(|other| other.as_ref() == Some(first)));
+        first.ok_or_else(|| unknown("the key store has no readable subject, or several"))
+    }
+}
+
+fn unknown(reason: &str) -> AccessError {
+    AccessError::Settings(reason.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LISTENERS: &str = "inter.broker.listener.name=in\ncontroller.listener.names=VOTE,OLD\n";
+
+    fn principal(peers: Peers, protocol: &str, client: &str, server: &str) -> Result<String, String> {
+        let settings = |own| {
+            let map = format!("listener.security.protocol.map=IN:{protocol},VOTE:{protocol},OLD:PLAINTEXT");
+            JvmSettings::new(&parse(format!("{LISTENERS}{map}\n{own}").as_bytes()), None)
+        };
+        settings(client).principal(peers, &settings(server)).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn each_listener_has_its_own_login() {
+        let logins = "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512\nsasl.mechanism.controller.protocol=PLAIN\n\
+            listener.name.in.scram-sha-512.sasl.jaas.config=a.B required username=broker password=p;\n\
+            listener.name.vote.plain.sasl.jaas.config=a.B required username=voter password=p;";
+        assert_eq!(principal(Peers::Brokers, "SASL_SSL", logins, "").as_deref(), Ok("User:broker"));
+        assert_eq!(principal(Peers::Controllers, "SASL_PLAINTEXT", logins, "").as_deref(), Ok("User:voter"));
+        assert_eq!(
+            principal(Peers::Brokers, "PLAINTEXT", logins, "ssl.client.auth=required").as_deref(),
+            Ok(ANONYMOUS)
+        );
+        assert!(principal(Peers::Brokers, "SASL_SSL", "", "").is_err_and(|why| why.contains("GSSAPI")));
+        assert!(principal(Peers::Brokers, "SASL_SSL", logins, "principal.builder.class=a.B").is_err());
+    }
+
+    #[test]
+    fn the_server_decides_what_a_certificate_means() {
+        let store = concat!("ssl.keystore.location=", env!("CARGO_MANIFEST_DIR"), "/tests/stores/subject.pem");
+        let at = |server| principal(Peers::Controllers, "SSL", store, server);
+        assert_eq!(at("").as_deref(), Ok(ANONYMOUS));
+        // What `X500Principal.getName` returns for this certificate.
+        let subject = r"User:1.2.840.113549.1.9.1=#1603614062,CN=n1+UID=u,OU=\ a\=b\#\ ,O=Müller\, Inc.,DC=lab";
+        assert_eq!(at("listener.name.vote.ssl.client.auth=required").as_deref(), Ok(subject));
+        assert!(at("ssl.client.auth=required\nssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/").is_err());
+        assert!(
+            principal(Peers::Brokers, "SSL", "ssl.keystore.location=/missing", "ssl.client.auth=required").is_err()
+        );
+    }
+}
