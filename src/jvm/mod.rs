@@ -13,6 +13,7 @@ pub(crate) mod former;
 pub mod hsperf;
 mod inputs;
 mod inter_broker;
+pub mod next_security;
 pub mod next_settings;
 pub(crate) mod orphan_leaders;
 pub(crate) mod pending;

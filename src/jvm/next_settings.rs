@@ -36,6 +36,7 @@ use crate::plan::diff::{Difference, OPTION};
 use crate::plan::{self, Plan, ServiceSpec};
 
 use super::inputs::Inputs;
+use super::next_security::judge_security;
 use super::pending::{Comparison, compare};
 use super::rehearsal::{Verdict, property_names, rehearse};
 use super::restart_check::check_credentials;
@@ -93,6 +94,10 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion, ask: Ask) -> Vec<Finding>
         (service.role(), spawn(move || verdict(&plan, &own, stores)))
     });
     let asked: Vec<_> = asked.collect();
+    let security = (occasion != Occasion::Reload).then(|| {
+        let (plan, running) = (plan.clone(), change.running.clone());
+        spawn(move || judge_security(&plan, &running, ask))
+    });
     let mut found = change.of_broker(ask);
     found.extend(change.of_quorum_data());
     found.extend(change.of_zookeeper());
@@ -106,6 +111,7 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion, ask: Ask) -> Vec<Finding>
             None => Some(settings::unjudged(plan, role, "Java did not exit in time")),
         });
     }
+    found.extend(security.and_then(|found| found.wait(Deadline::after(QUERY_LIMIT * 2))).unwrap_or_default());
     found.extend(unknown.wait(deadline).unwrap_or_default());
     sorted(found)
 }

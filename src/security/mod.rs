@@ -11,6 +11,7 @@ pub mod jaas;
 pub(crate) mod keystore;
 pub(crate) mod keystore_cache;
 pub(crate) mod listener_stores;
+pub(crate) mod mistakes;
 mod pem;
 pub(crate) mod principal;
 pub(crate) mod providers;

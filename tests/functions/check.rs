@@ -4,6 +4,7 @@
 mod before_a_start;
 mod covered;
 mod release;
+mod security;
 mod settings;
 mod survey;
 mod unit;

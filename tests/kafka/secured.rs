@@ -295,16 +295,43 @@ async fn certificates_are_examined_and_a_renewed_one_is_loaded_without_a_restart
     assert!(reload(&config, &broken).await.is_err_and(|reason| reason.contains("renewed.p12")));
 }
 
+#[tokio::test]
+async fn the_principals_with_cluster_action_are_read_from_the_acls() {
+    let (inside, denied) = (config(server(), "INSIDE", &[]), config(server(), "MUTUAL", &[]));
+    assert_eq!(answer(&inside).await, Ok(()));
+    for (user, operation, permission) in
+        [("User:acts", 9, 3), ("User:all", 2, 3), ("User:looks", 8, 3), ("User:not", 9, 2)]
+    {
+        // CreateAcls v0, for the cluster.
+        let head = [0, 30, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 4];
+        change(
+            &inside,
+            &[&head[..], &text("kafka-cluster"), &text(user), &text("*"), &[operation, permission]].concat(),
+        );
+    }
+    let mut users = client(&inside).cluster_actors(LIMIT).await.expect("the ACLs");
+    users.sort();
+    assert_eq!(users, ["User:acts", "User:all"]);
+    assert!(client(&denied).cluster_actors(LIMIT).await.is_err());
+}
+
 /// Sets a dynamic setting of the broker, as `kafka-configs.sh` does (IncrementalAlterConfigs v0).
 fn set_dynamically(config: &Config, key: &str, value: &str) {
+    let head = [0, 44, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 4];
+    change(config, &[&head[..], &text("1"), &[0, 0, 0, 1], &text(key), &[0], &text(value), &[0]].concat());
+}
+
+fn text(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat()
+}
+
+/// Sends a request whose reply is a list of results.
+fn change(config: &Config, request: &[u8]) {
     use std::io::{Read, Write};
 
-    let text = |text: &str| [&(text.len() as u16).to_be_bytes(), text.as_bytes()].concat();
-    let head = [0, 44, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 4];
-    let request = [&head[..], &text("1"), &[0, 0, 0, 1], &text(key), &[0], &text(value), &[0]].concat();
     let address = config.this_node().client_listener().expect("a listener").advertised.to_string();
     let mut stream = std::net::TcpStream::connect(address).expect("a connection");
-    stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], &request].concat()).expect("sent");
+    stream.write_all(&[&(request.len() as u32).to_be_bytes()[..], request].concat()).expect("sent");
     let mut reply = [0; 18];
     stream.read_exact(&mut reply).expect("a reply");
     assert_eq!(reply[16..], [0, 0], "the error code");

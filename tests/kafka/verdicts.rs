@@ -58,6 +58,7 @@ fn a_broker_and_a_zookeeper_server_of_2_6_judge_their_properties() {
     assert_eq!(
         judged(OLD, accepted),
         [
+            "zookeeper.set.acl is true, but kafka-node finds no login for ZooKeeper: without one the broker cannot start",
             "Warn :2: ZooKeeper 3.5.8 has no property num.partitions, and ignores it; move it to [kafka.properties]",
             "Warn :1: Kafka 2.6.0 has no property log.retension.hours, and ignores it; the nearest name is log.retention.hours",
         ]

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse, TopicName};
+use kafka_protocol::messages::{
+    ApiKey, DescribeAclsRequest, DescribeAclsResponse, MetadataRequest, MetadataResponse, TopicName,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::broker::{Api, BrokerClient, KafkaError};
@@ -18,6 +20,12 @@ const METADATA: Api = (ApiKey::Metadata, 8, 8);
 /// Bits of `AclOperation` in that reply.
 const ALTER: u32 = 7;
 const DESCRIBE: u32 = 8;
+const ACLS: Api = (ApiKey::DescribeAcls, 1, 3);
+/// Values of `ResourceType`, `AclPermissionType` and `AclOperation`. `ANY` is the same in each type.
+const ANY: i8 = 1;
+const CLUSTER: i8 = 4;
+const ALLOW: i8 = 3;
+const ALL_OR_CLUSTER_ACTION: [i8; 2] = [2, 9];
 
 /// A right that kafka-node needs, as `kafka-acls.sh` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +95,17 @@ impl DeniedRights {
 }
 
 impl BrokerClient {
+    /// The principals that an ACL allows ClusterAction, from any host. Fails if the broker has no authorizer.
+    pub async fn cluster_actors(&mut self, limit: Duration) -> Result<Vec<String>, KafkaError> {
+        let request = DescribeAclsRequest::default().with_resource_type_filter(CLUSTER).with_permission_type(ALLOW);
+        let request = request.with_pattern_type_filter(ANY).with_operation(ANY);
+        let request = request.with_resource_name_filter(None).with_principal_filter(None).with_host_filter(None);
+        let answer: DescribeAclsResponse = self.call(ACLS, limit, &request).await?;
+        self.check_code(ACLS, answer.error_code, answer.error_message.as_ref())?;
+        let acls = answer.resources.iter().flat_map(|resource| &resource.acls);
+        Ok(acls.filter(|it| ALL_OR_CLUSTER_ACTION.contains(&it.operation)).map(|it| it.principal.to_string()).collect())
+    }
+
     /// The rights that kafka-node lacks, within `limit`; `None` if it has all of them, or if the cluster has no
     /// authorizer.
     pub async fn denied_rights(&mut self, limit: Duration) -> Result<Option<DeniedRights>, KafkaError> {

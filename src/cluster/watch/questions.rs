@@ -35,6 +35,7 @@ pub enum Question {
     InSync(Vec<Partition>),
     OthersInSync,
     Features,
+    ClusterActors,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,6 +46,8 @@ pub enum Answer {
     OthersInSync(bool),
     /// The level of each feature of a KRaft cluster.
     Features(BTreeMap<String, i16>),
+    /// The principals that an ACL allows ClusterAction; `None` if the broker does not tell.
+    ClusterActors(Option<Vec<String>>),
 }
 
 /// Asks in this process. Blocks.
@@ -70,6 +73,7 @@ pub fn ask_directly(config: &Config, question: Question) -> Result<Answer, Strin
                 Ok(Answer::OthersInSync(others_are_in_sync(&cluster, config.this_node().broker)))
             }
             Question::Features => broker.features(deadline.left()).await.map(Answer::Features),
+            Question::ClusterActors => Ok(Answer::ClusterActors(broker.cluster_actors(deadline.left()).await.ok())),
         };
         answer.map_err(|error| error.to_string())
     };

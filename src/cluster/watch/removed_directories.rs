@@ -178,7 +178,7 @@ fn in_sync(config: &Config, partitions: Vec<Partition>, ask: Ask) -> Result<Vec<
         ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
             match ask(config, Question::InSync(partitions))? {
                 Answer::InSync(replicas) => Ok(replicas),
-                Answer::OthersInSync(_) | Answer::Features(_) => Err(OTHER_REPLY.to_owned()),
+                Answer::OthersInSync(_) | Answer::Features(_) | Answer::ClusterActors(_) => Err(OTHER_REPLY.to_owned()),
             }
         }
     }

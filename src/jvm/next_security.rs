@@ -1,0 +1,50 @@
+//! Decides which of the `security::mistakes` in a plan are refused. That needs proof, so a mistake with which a JVM
+//! already runs is only a warning. `next_settings` calls it, but not for a reload.
+//!
+//! Effects: through `security`, which reads files; asks a broker, but only if there is a mistake.
+
+use std::cell::LazyCell;
+
+use crate::checks::{Finding, Weight, data_directories, identity_file};
+use crate::cluster::watch::questions::{Answer, Ask, Question};
+use crate::config::Running;
+use crate::model::Role;
+use crate::plan::{Plan, ServiceSpec};
+use crate::security::file::is_missing;
+use crate::security::jaas::JaasFile;
+use crate::security::mistakes::{self, AUTHORIZER, Doubt, Mistake};
+use crate::security::principal::JvmSettings;
+
+/// Blocks.
+pub fn judge_security(plan: &Plan, running: &Running, ask: Ask) -> Vec<Finding> {
+    let (config, as_running) = (&plan.config, plan.config.as_running(running));
+    let runs_with = |role| {
+        let jvm = running.jvm(plan.service(role).map(ServiceSpec::role)?)?;
+        Some(JvmSettings::new(&jvm.properties, JaasFile::of(&as_running, jvm.role)))
+    };
+    let present = LazyCell::new(|| mistakes::find(&as_running, runs_with));
+    let answer = LazyCell::new(|| ask(&as_running, Question::ClusterActors));
+    let lacks_data =
+        |role| data_directories(config, role).iter().all(|(_, path)| is_missing(&path.join(identity_file(role))));
+    let is_new_cluster =
+        || running.jvms.is_empty() && config.this_node().roles.iter().all(lacks_data) && answer.is_err();
+    let judge = |Mistake { finding, doubt }| {
+        let had_authorizer = runs_with(finding.role.unwrap_or(Role::Kafka)).map(|jvm| jvm.get(AUTHORIZER).is_some());
+        let is_proven = match doubt {
+            Doubt::None => true,
+            Doubt::History => had_authorizer.is_some() || is_new_cluster(),
+            Doubt::Securing => had_authorizer == Some(true) || is_new_cluster(),
+            Doubt::Acl(user) => match &*answer {
+                Ok(Answer::ClusterActors(Some(users))) if users.iter().any(|it| *it == user || it == "User:*") => {
+                    return None;
+                }
+                Ok(Answer::ClusterActors(Some(_))) => true,
+                _ => had_authorizer == Some(false) || is_new_cluster(),
+            },
+            Doubt::Always => false,
+        };
+        let is_refused = is_proven && present.iter().all(|it| it.finding != finding);
+        Some(if is_refused { Finding { weight: Weight::Refuse, ..finding } } else { finding })
+    };
+    mistakes::find(config, |role| JvmSettings::planned(plan, role)).into_iter().filter_map(judge).collect()
+}

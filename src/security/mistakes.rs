@@ -1,0 +1,183 @@
+//! Security settings that Kafka's own validation accepts, but with which replication stops, no leader is elected, a
+//! JVM does not start, or the cluster stays open. `jvm::next_security` decides which of them are proven.
+//!
+//! Absent on purpose: authorizers that are not Kafka's own. They may ignore `super.users`.
+//!
+//! Effects: through `principal` and `file`, which read key stores and JAAS files.
+
+use crate::checks::{Finding, Weight};
+use crate::config::{Config, ControllerListener};
+use crate::model::Role;
+
+use super::file::read_file;
+use super::principal::{ANONYMOUS, JvmSettings, Peers};
+
+pub(crate) const AUTHORIZER: &str = "authorizer.class.name";
+const OF_KRAFT: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const OF_ZOOKEEPER: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+/// Parts of JVM options with which ZooKeeper's client may get a login that kafka-node does not see.
+const OTHER_LOGINS: [&str; 5] = ["zookeeper.sasl.", "zookeeper.ssl.", "java.security.properties", "VMOptionsFile", "@"];
+
+pub(crate) struct Mistake {
+    /// At most a warning. Its role is that of the JVM that has the setting.
+    pub finding: Finding,
+    pub doubt: Doubt,
+}
+
+/// Why a cluster may work as intended with a mistake.
+pub(crate) enum Doubt {
+    None,
+    /// An existing cluster may have what these settings do not show, such as a leader that was elected earlier.
+    History,
+    /// An ACL may give this principal ClusterAction.
+    Acl(String),
+    /// The cluster may be on its way from open to secured.
+    Securing,
+    /// It works for now, or too little is known.
+    Always,
+}
+
+/// The mistakes in the `settings` of this node's broker and controller. Blocks.
+pub(crate) fn find(config: &Config, settings: impl Fn(Role) -> Option<JvmSettings>) -> Vec<Mistake> {
+    let (broker, controller) = (settings(Role::Kafka), settings(Role::Controller));
+    let has_several = |role| config.with_controllers().unwrap_or(config).nodes_with(role).count() > 1;
+    let mut found = Vec::new();
+    let mut add = |role, mistake: Option<Mistake>| {
+        found.extend(mistake.map(|it| Mistake { finding: Finding { role: Some(role), ..it.finding }, ..it }));
+    };
+    if let Some(broker) = &broker {
+        // With ZooKeeper even a single broker sends itself the controller's requests.
+        let is_needed = has_several(Role::Kafka) || broker.get("process.roles").is_none();
+        add(Role::Kafka, denied(broker, Peers::Brokers, broker, |user| denied_broker(user, broker, is_needed)));
+        add(Role::Kafka, wrong_authorizer(broker));
+        add(Role::Kafka, acl_without_login(config, broker));
+        add(Role::Kafka, open_listeners(broker));
+    }
+    if let Some(server) = &controller {
+        let voter = has_several(Role::Controller).then(|| denied(server, Peers::Controllers, server, denied_voter));
+        let broker = || denied(broker.as_ref()?, Peers::Controllers, server, |user| unregistered(user, server));
+        add(Role::Controller, voter.flatten().or_else(broker));
+        add(Role::Controller, wrong_authorizer(server));
+    }
+    found
+}
+
+fn mistake(code: &'static str, text: String, remedy: String, doubt: Doubt) -> Mistake {
+    Mistake { finding: Finding::new(Weight::Warn, code, text, remedy), doubt }
+}
+
+fn has_own_authorizer(jvm: &JvmSettings) -> bool {
+    jvm.get(AUTHORIZER).is_some_and(|class| class == OF_KRAFT || OF_ZOOKEEPER.contains(&class))
+}
+
+fn is_on(jvm: &JvmSettings, key: &str) -> bool {
+    jvm.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// The `harm` if `client` is no super user at `server`.
+fn denied(client: &JvmSettings, peers: Peers, server: &JvmSettings, harm: impl Fn(&str) -> Mistake) -> Option<Mistake> {
+    let listener = client.listener_to(peers).filter(|_| has_own_authorizer(server))?;
+    match server.on(&listener).get("super.users").and_then(|_| client.principal(peers, server)) {
+        Ok(user) => (!server.is_super_user(&user)).then(|| harm(&user)),
+        Err(why) => {
+            let text = format!("cannot determine whether this node is a super user on {listener}: {why}");
+            Some(Mistake { finding: Finding::new(Weight::Note, "not-known", text, ""), doubt: Doubt::Always })
+        }
+    }
+}
+
+fn remedy(user: &str) -> String {
+    match user {
+        ANONYMOUS => format!("use a listener with SASL or client certificates; until then add {user} to super.users"),
+        _ => format!("add {user} to super.users on all nodes"),
+    }
+}
+
+/// When `server` denies the requests of a broker that is no super user.
+fn condition(user: &str, server: &JvmSettings) -> (&'static str, Doubt) {
+    match is_on(server, "allow.everyone.if.no.acl.found") {
+        true => ("once the cluster has an ACL, unless one allows it ClusterAction", Doubt::Always),
+        false => ("unless an ACL allows it ClusterAction", Doubt::Acl(user.to_owned())),
+    }
+}
+
+fn denied_broker(user: &str, broker: &JvmSettings, is_needed: bool) -> Mistake {
+    let (when, doubt) = condition(user, broker);
+    let (harm, doubt) = if is_needed { ("replication stops", doubt) } else { ("transactions fail", Doubt::Always) };
+    let text = format!("brokers connect to each other as {user}, which is not in super.users: {harm} {when}");
+    mistake("brokers-denied", text, remedy(user), doubt)
+}
+
+fn unregistered(user: &str, controller: &JvmSettings) -> Mistake {
+    let (when, doubt) = condition(user, controller);
+    let text = format!(
+        "the broker connects to the controllers as {user}, which is not in their super.users: it cannot register {when}"
+    );
+    mistake("brokers-denied", text, remedy(user), doubt)
+}
+
+/// Until a leader has committed the ACLs, only super users may vote (`StandardAuthorizerData.authorize`).
+fn denied_voter(user: &str) -> Mistake {
+    let text = format!(
+        "controllers connect to each other as {user}, which is not in their super.users: after a start they cannot elect a leader"
+    );
+    mistake("controllers-denied", text, remedy(user), Doubt::History)
+}
+
+fn wrong_authorizer(jvm: &JvmSettings) -> Option<Mistake> {
+    let class = jvm.get("process.roles").and(jvm.get(AUTHORIZER)).filter(|class| OF_ZOOKEEPER.contains(class))?;
+    let has_zookeeper = jvm.get("zookeeper.connect").or(jvm.get("authorizer.zookeeper.url")).is_some();
+    let (harm, doubt) = match has_zookeeper {
+        true => ("the controllers do not store its ACLs", Doubt::Always),
+        false => ("Kafka cannot start", Doubt::None),
+    };
+    let text = format!("{class} needs ZooKeeper, but this cluster uses KRaft: {harm}");
+    Some(mistake("authorizer-needs-zookeeper", text, format!("set {AUTHORIZER} to {OF_KRAFT}"), doubt))
+}
+
+/// The rule of `KafkaZkClient.createZkClient`.
+fn acl_without_login(config: &Config, broker: &JvmSettings) -> Option<Mistake> {
+    let has_certificate =
+        is_on(broker, "zookeeper.ssl.client.enable") && broker.get("zookeeper.ssl.keystore.location").is_some();
+    if !is_on(broker, "zookeeper.set.acl") || broker.get("process.roles").is_some() || has_certificate {
+        return None;
+    }
+    let has_option = |part: &str| config.kafka.jvm_options.iter().any(|option| option.text.contains(part));
+    // `cluster::watch::logins` reports a file that is missing or invalid.
+    let has_login = match &broker.jaas_file {
+        Some(file) => {
+            file.sections(&String::from_utf8_lossy(&read_file(&file.path).ok()?)).ok()?.contains_key("Client")
+        }
+        None => has_option("java.security.auth.login.config"),
+    };
+    let has_more = config.kafka.environment.iter().any(|it| it.key.ends_with("_OPTIONS"));
+    let doubt = if has_more || OTHER_LOGINS.into_iter().any(has_option) { Doubt::Always } else { Doubt::History };
+    let text =
+        "zookeeper.set.acl is true, but kafka-node finds no login for ZooKeeper: without one the broker cannot start";
+    let remedy = "add -Djava.security.auth.login.config=FILE with a section Client to [kafka] jvm_options; or remove zookeeper.set.acl";
+    (!has_login).then(|| mistake("zookeeper-acl-login", text.to_owned(), remedy.to_owned(), doubt))
+}
+
+/// An `SSL` listener looks secured, unlike a `PLAINTEXT` one.
+fn open_listeners(broker: &JvmSettings) -> Option<Mistake> {
+    let listeners =
+        broker.get("listeners").filter(|_| has_own_authorizer(broker) && broker.is_super_user(ANONYMOUS))?;
+    let is_open = |it: &ControllerListener| {
+        let is_optional = broker.on(it).get("ssl.client.auth") == Ok(Some("requested")) && !it.has_sasl();
+        broker.is_anonymous(it).is_ok_and(|is_anonymous| is_anonymous || is_optional)
+    };
+    let open: Vec<_> =
+        listeners.split(',').filter_map(|it| broker.listener(it.split(':').next()?)).filter(is_open).collect();
+    open.iter().find(|listener| listener.has_tls())?;
+    let is_used =
+        |peers| broker.listener_to(peers).is_some_and(|it| open.contains(&it) && broker.is_anonymous(&it) == Ok(true));
+    let is_needed =
+        !open.iter().all(ControllerListener::has_tls) || is_used(Peers::Brokers) || is_used(Peers::Controllers);
+    let names = open.iter().map(|listener| listener.name.as_str()).collect::<Vec<_>>().join(" and ");
+    let text =
+        format!("{ANONYMOUS} is in super.users, so a client without a certificate may do everything through {names}");
+    let remedy = format!(
+        "remove {ANONYMOUS} from super.users once all nodes and clients log in; or set ssl.client.auth to required"
+    );
+    Some(mistake("anonymous-super-user", text, remedy, if is_needed { Doubt::Always } else { Doubt::Securing }))
+}

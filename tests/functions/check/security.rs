@@ -1,0 +1,139 @@
+//! Security settings that are refused, and similar ones with which a cluster works.
+
+use std::fs;
+
+use kafka_node::checks::sorted;
+use kafka_node::cluster::watch::questions::{Answer, Ask};
+use kafka_node::config::{Running, StartedWith};
+use kafka_node::jvm::next_security::judge_security;
+use kafka_node::jvm::next_settings::{Occasion, judge_settings};
+use kafka_node::plan::properties::parse;
+use kafka_node::plan::{Plan, make};
+
+use crate::builder::{facts, read};
+
+const ACL: &str = "P.authorizer.class.name = 'kafka.security.authorizer.AclAuthorizer'";
+const STANDARD: &str = "P.authorizer.class.name = 'org.apache.kafka.metadata.authorizer.StandardAuthorizer'";
+const KRAFT: &str = "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'";
+const LOGINS: &str = "P.sasl.mechanism.inter.broker.protocol = 'PLAIN'\nP.sasl.enabled.mechanisms = 'PLAIN'\n\
+    P.listener.name.sasl_plaintext.plain.sasl.jaas.config = 'a.B required username=broker password=q7Zx;'\n\
+    P.listener.name.vote.plain.sasl.jaas.config = 'a.B required username=voter password=q7Zx;'";
+const SASL: &str = "P.listeners = 'SASL_PLAINTEXT://:9094'\nP.security.inter.broker.protocol = 'SASL_PLAINTEXT'";
+const WITH_SSL: &str =
+    "P.listeners = 'SASL_PLAINTEXT://:9094,SSL://:9096'\nP.security.inter.broker.protocol = 'SASL_PLAINTEXT'";
+const VOTE: &str = "controller.listener = 'VOTE:SASL_PLAINTEXT'";
+const BROKER: &str = "P.super.users = 'User:broker'";
+const ALL: &str = "P.super.users = 'User:broker; User:voter;User:ANONYMOUS'";
+const EVERYONE: &str = "P.allow.everyone.if.no.acl.found = true";
+const SET_ACL: &str = "P.zookeeper.set.acl = true";
+const ALONE: &str = "node = [{ name = '127.0.179.1', id = 1 }]";
+const THREE: &str =
+    "node = [{ name = '127.0.179.1', id = 1 }, { name = '127.0.179.2', id = 2 }, { name = '127.0.179.3', id = 3 }]";
+
+const SILENT: Ask = |_, _| Err("no broker responds".to_owned());
+const DENIES: Ask = |_, _| Ok(Answer::ClusterActors(None));
+const ALLOWS_BROKER: Ask = |_, _| Ok(Answer::ClusterActors(Some(vec!["User:broker".to_owned()])));
+const ALLOWS_OTHER: Ask = |_, _| Ok(Answer::ClusterActors(Some(vec!["User:other".to_owned()])));
+
+fn plan(lines: &[&str]) -> Plan {
+    let nodes = if lines.contains(&ALONE) { "" } else { THREE };
+    let text = format!("{}\n{LOGINS}\n{nodes}", lines.join("\n")).replace("P.", "kafka.properties.");
+    let mut facts = facts("17.0.2");
+    facts.kafka.kafka = Some("3.9.1".to_owned());
+    make(read("127.0.179.1", &text), facts)
+}
+
+/// The findings about `lines`, while the JVMs run with `before`.
+fn judged(before: Option<&[&str]>, lines: &[&str], ask: Ask) -> String {
+    let jvms = before.map(plan).into_iter().flat_map(|plan| plan.services).map(|it| StartedWith {
+        role: it.role(),
+        properties: parse(it.files[0].text.as_bytes()),
+        options: Vec::new(),
+    });
+    let found = sorted(judge_security(&plan(lines), &Running { jvms: jvms.collect(), ..Running::default() }, ask));
+    found.iter().map(|it| format!("{:?} {}", it.weight, it.code)).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn a_dangerous_file_is_refused_unless_the_jvms_run_with_it() {
+    let files: [(&[&str], &[&str], &str); 8] = [
+        (&[], &[ACL], "brokers-denied"),
+        (&[SASL], &[SASL, ACL], "brokers-denied"),
+        (&[KRAFT, SASL, VOTE], &[KRAFT, SASL, VOTE, STANDARD, BROKER, EVERYONE], "controllers-denied"),
+        (
+            &[KRAFT, "controller.combined = true"],
+            &[KRAFT, "controller.combined = true", SASL, STANDARD, BROKER],
+            "controllers-denied",
+        ),
+        (&[KRAFT, ALONE], &[KRAFT, ALONE, SASL, VOTE, STANDARD, BROKER], "brokers-denied"),
+        (&[KRAFT], &[KRAFT, ACL, ALL], "authorizer-needs-zookeeper"),
+        (&[], &[SET_ACL], "zookeeper-acl-login"),
+        (&[ACL, ALL, "P.listeners = 'PLAINTEXT://:9092,SSL://:9096'"], &[ACL, ALL, WITH_SSL], "anonymous-super-user"),
+    ];
+    for (before, lines, code) in files {
+        assert_eq!(judged(None, lines, SILENT), format!("Refuse {code}"), "a new cluster: {lines:?}");
+        assert_eq!(judged(Some(before), lines, DENIES), format!("Refuse {code}"), "an edit: {lines:?}");
+        assert_eq!(judged(Some(lines), lines, ALLOWS_OTHER), format!("Warn {code}"), "no edit: {lines:?}");
+    }
+}
+
+#[test]
+fn what_may_work_is_not_refused() {
+    let both = "P.listeners = 'PLAINTEXT://:9092,SASL_PLAINTEXT://:9094'";
+    let second = "controller.second_listener = 'VOTE:SASL_PLAINTEXT'\ncontroller.second_port = 9095";
+    let files: [(&[&str], &str); 11] = [
+        (&[ACL, ALL, both], ""),
+        (&[KRAFT, STANDARD, ALL, both, second], ""),
+        (&[KRAFT, STANDARD, ALL, SASL, VOTE], ""),
+        (&[KRAFT, STANDARD, BROKER, SASL], ""),
+        (&["P.authorizer.class.name = 'com.example.Authorizer'"], ""),
+        (&[ACL, ALL, WITH_SSL, "P.listener.name.ssl.ssl.client.auth = 'required'"], ""),
+        (&[ACL, EVERYONE], "Warn brokers-denied"),
+        (&[KRAFT, STANDARD, ALONE], "Warn brokers-denied"),
+        (&[ACL, "P.principal.builder.class = 'com.example.Builder'"], "Note not-known"),
+        (&[ACL, ALL, "P.listeners = 'PLAINTEXT://:9092,SSL://:9096'"], "Warn anonymous-super-user"),
+        (&[SET_ACL, "kafka.jvm_options = ['-Dzookeeper.sasl.clientconfig=Own']"], "Warn zookeeper-acl-login"),
+    ];
+    for (lines, expected) in files {
+        assert_eq!(judged(None, lines, SILENT), expected, "{lines:?}");
+    }
+    assert_eq!(judged(Some(&[WITH_SSL]), &[WITH_SSL, ACL, ALL], DENIES), "Warn anonymous-super-user");
+}
+
+#[test]
+fn the_acls_decide_about_brokers_that_are_no_super_users() {
+    for (ask, expected) in
+        [(ALLOWS_BROKER, ""), (ALLOWS_OTHER, "Refuse brokers-denied"), (DENIES, "Warn brokers-denied")]
+    {
+        assert_eq!(judged(Some(&[SASL, ACL, BROKER]), &[SASL, ACL], ask), expected);
+        assert_eq!(judged(None, &[SASL, ACL], ask), expected, "a node that joins");
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::write(dir.path().join("meta.properties"), "").expect("written");
+    let stopped = format!("kafka.log_dirs = ['{}']", dir.path().display());
+    assert_eq!(judged(None, &[SASL, ACL, &stopped], SILENT), "Warn brokers-denied");
+}
+
+#[test]
+fn only_the_section_client_is_a_login_for_zookeeper() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let option = format!("kafka.jvm_options = ['-Djava.security.auth.login.config={}']", file.path().display());
+    for (section, expected) in [("Client", ""), ("KafkaServer", "Refuse zookeeper-acl-login")] {
+        fs::write(&file, format!("{section} {{ a.B required; }};")).expect("written");
+        assert_eq!(judged(None, &[SET_ACL, &option], SILENT), expected);
+    }
+}
+
+#[test]
+fn a_reload_is_not_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let at = dir.path().display();
+    let paths = format!(
+        "paths = {{ runtime_dir = '{at}', state_dir = '{at}', cache_dir = '{at}' }}\n\
+         kafka.log_dirs = ['{at}/k']\nzookeeper.data_dir = '{at}/z'"
+    );
+    let plan = plan(&[ACL, &paths]);
+    let refuses = |occasion| judge_settings(&plan, occasion, SILENT).iter().any(|it| it.code == "brokers-denied");
+    let occasions = [Occasion::Check, Occasion::Apply, Occasion::Restart, Occasion::Reload];
+    assert_eq!(occasions.map(refuses), [true, true, true, false]);
+}
