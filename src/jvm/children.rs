@@ -27,9 +27,11 @@ use crate::logs::{ReportedTrouble, Step};
 use crate::machine::host::uptime;
 use crate::machine::proc::ProcessId;
 use crate::model::{Moment, Priority, Progress, Role, Roles, RunId, SessionId};
+use crate::plan::log4j::ACCEPTORS;
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::{Event, FoundRun, FoundRuns, Liveness, RunFact};
 
+use super::acceptor::AcceptorLog;
 use super::archive::Archive;
 use super::former::Record;
 use super::reader::Watches;
@@ -74,6 +76,7 @@ pub struct Children {
     events: mpsc::Sender<Event>,
     runs: BTreeMap<Role, RunHandle>,
     secrets: Arc<[Vec<u8>]>,
+    pub acceptor: Arc<AcceptorLog>,
     /// `archived_for` is the value of `healthy_since` when missing class data archives were last checked. `archiving`
     /// is the task that creates them until `unhealthy` is set.
     archived_for: Option<Moment>,
@@ -98,6 +101,7 @@ impl Children {
         let writer = RunWriter::new(runs, journal.clone());
         let secrets = plan.config.secret_values().into_iter().map(String::into_bytes).collect();
         Children {
+            acceptor: Arc::new(AcceptorLog::new(plan.config.security.closing_ports.clone())),
             plan,
             journal,
             writer,
@@ -126,7 +130,11 @@ impl Children {
         let Some(spec) = running.service(role).cloned().or_else(any) else { return };
         self.hide_secrets_of(running);
         let plan = Arc::clone(&self.plan);
-        self.start_task(plan, spec, run, Watches::adopted(role), |task, orders| {
+        // A broker logs its connections until it restarts, even if no port is closing any more.
+        let mut rendered = spec.files.iter().skip(1).filter_map(|file| fs::read_to_string(&file.path).ok());
+        let acceptor = rendered.any(|text| text.contains(ACCEPTORS[0])).then(|| Arc::clone(&self.acceptor));
+        self.start_task(plan, spec, run, Watches::adopted(role), |mut task, orders| {
+            task.acceptor = task.acceptor.or(acceptor);
             tokio::spawn(task.adopt(record, orders))
         });
     }
@@ -172,6 +180,7 @@ impl Children {
         let role = spec.role();
         let (orders, receiver) = mpsc::unbounded_channel();
         let (sender, pid) = watch::channel(None);
+        let is_watched = role == Role::Kafka && !plan.config.security.closing_ports.is_empty();
         let task = RunTask {
             role,
             run,
@@ -182,6 +191,7 @@ impl Children {
             journal: self.journal.clone(),
             writer: self.writer.clone(),
             watches: watches.clone(),
+            acceptor: is_watched.then(|| Arc::clone(&self.acceptor)),
             secrets: Arc::clone(&self.secrets),
         };
         let task = start(task, receiver);

@@ -5,6 +5,7 @@
 //! Absent on purpose: the decision when to start, stop or kill a JVM (`supervisor`), its heap size and other options
 //! (`plan`), and the meaning of its log lines (`logs`).
 
+pub(crate) mod acceptor;
 pub mod archive;
 pub(crate) mod children;
 mod exit_evidence;

@@ -21,6 +21,7 @@ use crate::logs::{
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, Priority, Progress, Role, RunId, SessionId};
 
+use super::acceptor::AcceptorLog;
 use super::{
     ByteHandler, DRAIN_LIMIT, Drained, Stream, drain, keep_over_exec, save_unfinished_output, take_unfinished_output,
 };
@@ -64,6 +65,8 @@ pub struct Reader {
     pub framer: Framer,
     pub journal: Journal,
     pub watches: Watches,
+    /// Takes the records about new connections, if the JVM logs them for kafka-node.
+    pub acceptor: Option<Arc<AcceptorLog>>,
     /// Receives the ZooKeeper sessions that the output names.
     pub sessions: mpsc::UnboundedSender<SessionId>,
     /// See [`RunProcess::check_now`](super::RunProcess::check_now).
@@ -141,11 +144,15 @@ struct OutputParser {
 
 impl RecordHandler for Reader {
     fn record(&mut self, record: &LogRecord<'_>) {
-        self.journal.record(self.role, self.run, record);
+        if record.priority != Priority::Debug || !self.notes_connection(record.message) {
+            self.journal.record(self.role, self.run, record);
+        }
     }
 
     fn line(&mut self, line: &[u8]) {
-        if let Some(session) = self.watches.line(line) {
+        if !self.notes_connection(line)
+            && let Some(session) = self.watches.line(line)
+        {
             // Sending fails only after the run has ended.
             let _ = self.sessions.send(session);
         }
@@ -190,6 +197,10 @@ impl ByteHandler for OutputParser {
 }
 
 impl Reader {
+    fn notes_connection(&self, text: &[u8]) -> bool {
+        self.acceptor.as_ref().is_some_and(|acceptor| acceptor.note(text))
+    }
+
     /// Reads until the end of the pipe, whatever the output contains: if the pipe is not read, the JVM blocks.
     pub async fn read(self, mut pipe: pipe::Receiver, mut stage: watch::Receiver<Stage>) {
         let (role, run, journal) = (self.role, self.run, self.journal.clone());
@@ -244,6 +255,36 @@ fn hand_over(pipe: pipe::Receiver, parser: &mut OutputParser) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::JournalChoice;
+    use crate::logs::log::{Source, start};
+
+    #[test]
+    fn new_connections_reach_the_journal_only_if_kafka_node_has_not_asked_for_them() {
+        let log = Arc::new(AcceptorLog::new(vec![9092]));
+        for (acceptor, records, clients) in [(Some(Arc::clone(&log)), 1, 1), (None, 2, 0)] {
+            let journal = start(JournalChoice::Stderr, Source { broker: None, fold_after: 9 }, || None).expect("a log");
+            let (role, run) = (Role::Kafka, RunId(1));
+            let reader = Reader {
+                role,
+                run,
+                tag: ProcessTag { state_dir: "/none".into(), role, run },
+                stream: Stream::Out,
+                framer: Framer::stdout(),
+                journal: journal.clone(),
+                watches: Watches::new(role),
+                acceptor,
+                sessions: mpsc::unbounded_channel().0,
+                check_now: Arc::default(),
+            };
+            let mut parser = OutputParser { lines: Lines::default(), framer: Framer::stdout(), reader };
+            let accepted = "Accepted connection from /10.0.0.7:4 on /10.0.0.1:9092 and assigned it to processor 1";
+            for (level, message) in [("DEBUG", accepted), ("INFO", "Awaiting socket connections")] {
+                let fields = [level, "2026-12-26 09:30:00,000", "kafka.network.Acceptor", "main", message, ""];
+                parser.bytes(format!("\x1e{}\x1e\n", fields.join("\x1f")).as_bytes());
+            }
+            assert_eq!((journal.counts().received, log.take().last.len()), (records, clients));
+        }
+    }
 
     #[test]
     fn a_broker_is_rejected_until_it_registers() {

@@ -24,6 +24,7 @@ use crate::plan::shutdown::{is_left_to_kafka, left_to_kafka};
 use crate::plan::{Plan, ServiceSpec};
 use crate::supervisor::Event;
 
+use super::acceptor::AcceptorLog;
 use super::archive::Archive;
 use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
@@ -66,6 +67,7 @@ pub struct RunTask {
     pub journal: Journal,
     pub writer: RunWriter,
     pub watches: Watches,
+    pub acceptor: Option<Arc<AcceptorLog>>,
     /// Secret values of the configuration, to be masked in the JVM's output.
     pub secrets: Arc<[Vec<u8>]>,
 }
@@ -214,6 +216,7 @@ impl RunTask {
                 framer: framer.masking(self.secrets.to_vec()),
                 journal: self.journal.clone(),
                 watches: self.watches.clone(),
+                acceptor: self.acceptor.clone(),
                 sessions: sender.clone(),
                 check_now: Arc::clone(&process.check_now),
             };

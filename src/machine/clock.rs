@@ -50,6 +50,11 @@ pub(crate) fn counted_back(now: Moment, wall: SystemTime) -> impl Fn(Moment) -> 
     move |moment| rfc3339(wall.checked_sub(now.since(moment)).unwrap_or(UNIX_EPOCH))
 }
 
+/// The seconds since 1970.
+pub(crate) fn unix_seconds() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+}
+
 /// `2026-01-01T00:00:00Z`. Times before 1970 are shown as 1970: if the clock is that wrong, there is no better answer.
 pub fn rfc3339(time: SystemTime) -> String {
     let (seconds, _) = since_epoch(time);

@@ -5,7 +5,9 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -29,6 +31,16 @@ pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
         holder: holder(root, inode),
     };
     sockets.into_iter().map(listener).collect()
+}
+
+/// The addresses from which connections to one of `ports` are established. A busy broker's table has megabytes.
+pub(crate) fn clients(ports: &[u16]) -> BTreeSet<IpAddr> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::File::open(table).ok());
+    let client = |line: String| {
+        sockets(line.as_bytes(), CONNECTED).pop().filter(|(local, _)| ports.contains(&local.port()))?;
+        Some(hex_address(line.split_ascii_whitespace().nth(2)?.split_once(':')?.0)?.to_canonical())
+    };
+    tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok)).filter_map(client).collect()
 }
 
 /// Whether the connection from the local address `from` belongs to the process `pid`.

@@ -5,6 +5,7 @@ pub mod ensemble;
 pub mod examination;
 pub mod left;
 pub mod moves;
+pub mod old_port;
 pub mod used;
 pub mod voters;
 

@@ -16,6 +16,7 @@ mod follower;
 mod former;
 mod node;
 mod notices;
+mod old_port;
 mod orphans;
 mod probes;
 mod reporter;

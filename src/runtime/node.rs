@@ -41,6 +41,7 @@ use super::applied::AppliedFile;
 use super::damaged::DamagedDocuments;
 use super::facts::{Facts, own_directories};
 use super::former::FormerSettings;
+use super::old_port::OldPortWatch;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::safety_metric::SafetyMetric;
@@ -106,6 +107,7 @@ pub(super) struct Node {
     reboot: Option<oneshot::Sender<SafetyOutcome>>,
     measure: Measure,
     facts: Facts,
+    old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
     /// This supervisor has seen a replica on its broker.
     had_replicas: bool,
@@ -192,6 +194,7 @@ impl Node {
         probes.follow(adopted.plan);
         tokio::spawn(secrets::reload_on_arrival(Arc::clone(&plan)));
         Ok(Node {
+            old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             supervisor,
             children,
             settings,
@@ -324,6 +327,9 @@ impl Node {
 
     fn refresh_facts(&mut self) {
         self.facts.refresh(self.main_jvm(), Role::ALL.map(|role| self.children.pid(role)), &self.plan);
+        if let Some(watch) = &mut self.old_port {
+            watch.refresh(&self.probes.plan().config);
+        }
     }
 
     /// The process of the broker, or of the quorum member on a node without a broker.
@@ -371,7 +377,12 @@ impl Node {
 
     /// Closes the ZooKeeper session.
     pub(super) async fn close(self) {
-        tokio::join!(self.watchdog.close(), self.probes.close());
+        let old_port = async {
+            if let Some(watch) = self.old_port {
+                watch.close().await;
+            }
+        };
+        tokio::join!(self.watchdog.close(), self.probes.close(), old_port);
     }
 
     async fn next(&mut self) -> Wakeup {
@@ -454,7 +465,8 @@ impl Node {
                     let facts = self.facts.current(self.main_jvm());
                     let (former_settings, sent_at) =
                         (self.settings.roles(), i64::try_from(since_epoch().as_millis()).ok());
-                    presence.facts = Some(Box::new(NodeFacts { former_settings, sent_at, ..facts }));
+                    let old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
+                    presence.facts = Some(Box::new(NodeFacts { former_settings, old_port, sent_at, ..facts }));
                 }
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),

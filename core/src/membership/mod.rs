@@ -2,6 +2,7 @@
 
 pub mod apply;
 pub mod moves;
+pub mod old_port;
 pub mod placement;
 pub mod report;
 pub mod servers;

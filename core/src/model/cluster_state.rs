@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{ChangeSeen, NodeName, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
+use super::{ChangeSeen, NodeName, PortClients, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -75,6 +75,9 @@ pub struct NodeFacts {
     /// The configuration files or their secrets have changed since the supervisor loaded them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_reload: bool,
+    /// The clients of the ports that `apply resume` would close.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_port: Option<PortClients>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_at: Option<i64>,

@@ -36,6 +36,7 @@ mod machine;
 mod notice;
 mod outcome;
 mod partition;
+mod port_clients;
 mod reason;
 pub mod settings;
 mod size;
@@ -64,6 +65,7 @@ pub use outcome::{
     ReadinessLevel, RegistrationOutcome, ServiceState, SpawnFailure, TokenOutcome,
 };
 pub use partition::{PartitionId, PartitionSeen};
+pub use port_clients::{Accepted, PortClient, PortClients};
 pub use reason::{Drain, WaitReason};
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};

@@ -16,10 +16,13 @@ use super::properties::Properties;
 
 /// The layout of Kafka's stock log files.
 const STOCK: &str = "[%d] %p %m (%c)%n";
+/// The logger of new connections, in Kafka 2.6 and in later releases.
+pub const ACCEPTORS: [&str; 2] = ["kafka.network.Acceptor", "kafka.network.DataPlaneAcceptor"];
+const CONNECTIONS: &str = "kafka-node reads who still connects to the old port; these DEBUG records are not stored";
 
 /// The log4j 1.2 file for `role`. If `log_dir` is given, the service also writes a log file in the stock layout to that
 /// directory.
-pub(super) fn properties(role: Role, log_dir: Option<&Path>) -> Properties {
+pub(super) fn properties(role: Role, log_dir: Option<&Path>, logs_connections: bool) -> Properties {
     let mut file = Properties::default();
     let root = if log_dir.is_some() { "INFO, stdout, file" } else { "INFO, stdout" };
     file.own(
@@ -45,6 +48,12 @@ pub(super) fn properties(role: Role, log_dir: Option<&Path>) -> Properties {
     match role {
         Role::ZooKeeper => quiet_probes(&mut file),
         Role::Controller | Role::Kafka => broker_levels(&mut file),
+    }
+    for logger in ACCEPTORS.into_iter().filter(|_| logs_connections) {
+        file.own(&format!("log4j.logger.{logger}"), "DEBUG", CONNECTIONS);
+    }
+    if logs_connections && log_dir.is_some() {
+        file.own("log4j.appender.file.Threshold", "INFO", CONNECTIONS);
     }
     file
 }
@@ -76,7 +85,7 @@ fn stock_name(role: Role, directory: &Path) -> String {
 
 /// The log4j2 file for Kafka 4. Only two of the stock log levels are set: all other loggers are at INFO in the stock
 /// file too.
-pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
+pub(super) fn log4j2(role: Role, log_dir: Option<&Path>, logs_connections: bool) -> Properties {
     let mut file = Properties::default();
     let hook = "otherwise log4j2 stops logging at SIGTERM, and the messages of the shutdown are lost";
     file.own("shutdownHook", "disable", hook);
@@ -100,7 +109,14 @@ pub(super) fn log4j2(role: Role, log_dir: Option<&Path>) -> Properties {
         );
         file.own(&format!("logger.{number}.level"), "WARN", "as in Kafka's own logging configuration");
     }
+    for (number, logger) in ACCEPTORS.into_iter().enumerate().filter(|_| logs_connections) {
+        file.own(&format!("logger.acceptor{number}.name"), logger, CONNECTIONS);
+        file.own(&format!("logger.acceptor{number}.level"), "DEBUG", CONNECTIONS);
+    }
     let Some(directory) = log_dir else { return file };
+    if logs_connections {
+        file.own("rootLogger.appenderRef.file.level", "INFO", CONNECTIONS);
+    }
     let path = stock_name(role, directory);
     for (key, value, why) in [
         ("type", "RollingFile", "[log] files"),
@@ -214,3 +230,19 @@ pub const FIELD: u8 = 0x1f;
 /// Level, time, logger, thread, message, stack trace, as a pattern for log4j's `EnhancedPatternLayout` (log4j 1.2.16
 /// and later, reload4j).
 pub const PATTERN: &str = "\u{1e}%p\u{1f}%d\u{1f}%c\u{1f}%t\u{1f}%m\u{1f}%throwable\u{1e}%n";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_logged_only_on_request_and_never_to_the_file() {
+        let renderers: [fn(Role, Option<&Path>, bool) -> Properties; 2] = [properties, log4j2];
+        for (render, limit) in renderers.into_iter().zip(["file.Threshold=INFO", "file.level=INFO"]) {
+            for wanted in [false, true] {
+                let text = render(Role::Kafka, Some(Path::new("/log")), wanted).render("");
+                assert_eq!([ACCEPTORS[0], ACCEPTORS[1], "=DEBUG", limit].map(|it| text.contains(it)), [wanted; 4]);
+            }
+        }
+    }
+}

@@ -109,6 +109,7 @@ fn service(
     let directory = config.paths.state_dir.join(role.as_str());
     let runtime_dir = &config.paths.runtime_dir;
     let log_dir = config.log.files.then_some(config.paths.log_dir.as_path());
+    let logs_connections = role == Role::Kafka && !config.security.closing_ports.is_empty();
     let (option, rendered) = if role == Role::ZooKeeper && logs_by_logback(config, facts) {
         let text = log4j::logback(log_dir);
         ("logback.configurationFile", RenderedFile { path: runtime_dir.join("zookeeper-logback.xml"), text })
@@ -117,9 +118,9 @@ fn service(
     {
         // log4j2 recognizes the format of the file by the end of its name.
         let path = runtime_dir.join(format!("{role}-log4j2.properties"));
-        (LOG4J2_OPTION, RenderedFile { path, text: log4j::log4j2(role, log_dir).render(HEAD) })
+        (LOG4J2_OPTION, RenderedFile { path, text: log4j::log4j2(role, log_dir, logs_connections).render(HEAD) })
     } else {
-        let text = log4j::properties(role, log_dir).render(HEAD);
+        let text = log4j::properties(role, log_dir, logs_connections).render(HEAD);
         ("log4j.configuration", RenderedFile { path: runtime_dir.join(format!("{role}-log4j.properties")), text })
     };
     let logging = match config.log4j(role) {

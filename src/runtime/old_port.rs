@@ -1,0 +1,166 @@
+//! Watches who connects to the closing ports of this node's broker. `node` adds the result to the presence.
+//!
+//! Effects: reads the socket table and a file in `state_dir`, on a thread that may block; writes that file.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::config::Config;
+use crate::jvm::acceptor::AcceptorLog;
+use crate::logs::entries::Journal;
+use crate::logs::lock;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::background::{Pending, Worker, spawn};
+use crate::machine::clock::unix_seconds;
+use crate::machine::deadline::Deadline;
+use crate::machine::sockets;
+use crate::model::PortClients;
+
+use super::saver::Saver;
+
+const FILE: &str = "old-port-clients";
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The least seconds between two changes of the presence and of the file, unless there are more clients.
+const PUBLISH_PAUSE: u64 = 20;
+const SAVE_PAUSE: u64 = 300;
+/// How long the supervisor's exit waits for the file.
+const WRITE_LIMIT: Duration = Duration::from_secs(2);
+
+pub(super) struct OldPortWatch {
+    record: Arc<Record>,
+    saver: Saver<PortClients>,
+    due: Option<Deadline>,
+    worker: Worker,
+    look: Option<Pending<()>>,
+}
+
+struct Record {
+    ports: Vec<u16>,
+    state_dir: PathBuf,
+    log: Arc<AcceptorLog>,
+    /// `None` before the first look. It is never locked during a read or a write.
+    state: Mutex<Option<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    seen: PortClients,
+    /// Earlier values of `seen`, each with its time.
+    published: (PortClients, u64),
+    saved: (PortClients, u64),
+}
+
+impl OldPortWatch {
+    /// `None` without closing ports.
+    pub(super) fn new(config: &Config, log: Arc<AcceptorLog>, journal: Journal) -> Option<OldPortWatch> {
+        let (ports, state_dir) = (config.security.closing_ports.clone(), config.paths.state_dir.clone());
+        if ports.is_empty() {
+            // A later attempt must not count the time in between as watched.
+            spawn(move || fs::remove_file(state_dir.join(FILE)));
+            return None;
+        }
+        let saver = Saver::new(state_dir.clone(), write, PortClients::default(), journal);
+        let record = Arc::new(Record { ports, state_dir, log, state: Mutex::default() });
+        Some(OldPortWatch { record, saver, due: None, worker: Worker::default(), look: None })
+    }
+
+    pub(super) fn published(&self) -> Option<PortClients> {
+        lock(&self.record.state).as_ref().map(|state| state.published.0.clone())
+    }
+
+    /// Starts a look if one is due. `running` is the configuration with which the broker runs.
+    pub(super) fn refresh(&mut self, running: &Config) {
+        let mut listeners = running.this_node().listeners.iter();
+        let is_client = listeners.any(|it| it.between_brokers && self.record.ports.contains(&it.bind.port));
+        if is_client || !self.due.is_none_or(Deadline::is_over) || self.look.as_ref().is_some_and(Pending::is_running) {
+            return;
+        }
+        self.due = Some(Deadline::after(INTERVAL));
+        let (record, saver) = (Arc::clone(&self.record), self.saver.clone());
+        self.look = Some(self.worker.spawn(move || record.look(unix_seconds(), |seen| saver.save(seen))));
+    }
+
+    /// Saves everything for the next supervisor.
+    pub(super) async fn close(self) {
+        let Some(State { mut seen, .. }) = lock(&self.record.state).take() else { return };
+        seen.add(self.record.log.take(), &[].into(), unix_seconds());
+        self.saver.save(seen);
+        self.saver.settle(WRITE_LIMIT).await;
+    }
+}
+
+impl Record {
+    /// Blocks.
+    fn look(&self, now: u64, save: impl FnOnce(PortClients)) {
+        let is_first = lock(&self.state).is_none();
+        let (first, open) = (is_first.then(|| self.load(now)), sockets::clients(&self.ports));
+        let mut state = lock(&self.state);
+        *state = state.take().or(first);
+        let Some(State { seen, published, saved }) = &mut *state else { return };
+        seen.add(self.log.take(), &open, now);
+        let is_due = |(earlier, at): &(PortClients, u64), pause| seen.adds_to(earlier) || now.abs_diff(*at) >= pause;
+        if !seen.is_like(&published.0) && is_due(published, PUBLISH_PAUSE) {
+            *published = (seen.clone(), now);
+        }
+        if *seen != saved.0 && is_due(saved, SAVE_PAUSE) {
+            *saved = (seen.clone(), now);
+            save(seen.clone());
+        }
+    }
+
+    /// Without a usable file the watch begins again. Blocks.
+    fn load(&self, now: u64) -> State {
+        let stored = fs::read(self.state_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok());
+        let new = PortClients { ports: self.ports.clone(), since: now, ..PortClients::default() };
+        State { seen: stored.filter(|it: &PortClients| it.ports == self.ports).unwrap_or(new), ..State::default() }
+    }
+}
+
+fn write(state_dir: &Path, seen: &PortClients) -> Result<(), String> {
+    let (path, text) = (state_dir.join(FILE), serde_json::to_vec(seen).unwrap_or_default());
+    write_whole(&path, &text, 0o600, Durability::PowerCut)
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::model::PortClient;
+
+    #[test]
+    fn a_connection_is_seen_costs_few_writes_and_is_known_to_the_next_supervisor() {
+        let (dir, server) =
+            (tempfile::tempdir().expect("a directory"), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let at = server.local_addr().expect("an address");
+        let record = |port| Record {
+            ports: vec![port],
+            state_dir: dir.path().into(),
+            log: Arc::new(AcceptorLog::new(vec![port])),
+            state: Mutex::default(),
+        };
+        let mut writes = Vec::new();
+        let mut look = |record: &Record, now| {
+            record.look(now, |seen| writes.push(write(dir.path(), &seen).map(|()| now).expect("written")));
+            let seen = lock(&record.state).as_ref().expect("a state").published.0.clone();
+            (seen.since, seen.clients)
+        };
+        let client = |connected, last_seen| vec![PortClient { address: at.ip(), connected, last_seen }];
+        let first = record(at.port());
+        assert_eq!(look(&first, 1000), (1000, vec![]));
+        let connection = (TcpStream::connect(at).expect("connected"), server.accept().expect("accepted"));
+        for now in [1010, 1100, 1310] {
+            assert_eq!(look(&first, now), (1000, client(true, 1010)));
+        }
+        drop(connection);
+        assert_eq!(look(&first, 1320), (1000, client(false, 1310)));
+        assert_eq!(look(&record(at.port()), 2000), (1000, client(false, 1310)));
+        assert_eq!(look(&record(1), 3000), (3000, vec![]), "another port");
+        assert_eq!(writes, [1000, 1010, 1310, 2000, 3000]);
+    }
+}
