@@ -20,6 +20,7 @@ use crate::membership::apply::inquiry;
 use crate::membership::apply::planning::{Planned, Request};
 use crate::membership::apply::stage::Stage;
 use crate::membership::apply::succession::behind_job;
+use crate::membership::old_port;
 use crate::membership::placement::Job;
 use crate::model::{Role, parse_size, size};
 use crate::workflow::CommandError;
@@ -108,8 +109,13 @@ enum ApplyVerb {
         /// Bytes a second that each broker may copy for moves
         #[arg(long, value_name = "SIZE", value_parser = throttle)]
         throttle: Option<u64>,
+        /// Close the old ports of a cluster that is being secured, although clients may still use them
+        #[arg(long, conflicts_with = "throttle")]
+        force: bool,
     },
     /// End after the current node; cancels the current batch of moves
+    ///
+    /// A cluster that is being secured goes back to what it was, unless its old ports are being closed already.
     Abort,
     /// Remove a damaged plan
     ///
@@ -142,19 +148,52 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
                 return begin(&command, args, start, job.clone()).await.unwrap_or_else(|error| failed(&error));
             }
             Some(ApplyVerb::Preview) => return preview(config, store).await,
-            Some(ApplyVerb::Status(args)) if args.watch => return follow(store, None, false, Screen::new()).await,
-            Some(ApplyVerb::Status(args)) => return status(store, args.json).await,
+            Some(ApplyVerb::Status(args)) if args.watch => {
+                return follow(config, store, None, false, Screen::new()).await;
+            }
+            Some(ApplyVerb::Status(args)) => return status(config, store, args.json).await,
             Some(ApplyVerb::Reset(args)) => return reset(config, store, Resettable::Apply, args).await,
             Some(ApplyVerb::Pause) => (Order::Pause, None),
-            Some(ApplyVerb::Resume { throttle }) => (Order::Resume { agrees: false }, *throttle),
+            Some(ApplyVerb::Resume { throttle: None, force }) => match may_close(config, store, *force).await {
+                Ok(agrees) => (Order::Resume { agrees }, None),
+                Err(exit) => return exit,
+            },
+            Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
             Some(ApplyVerb::Abort) => (Order::Abort, None),
         };
         if let Err(error) = command.order(order, throttle).await {
             return failed(&error);
         }
-        status(store, false).await;
+        status(config, store, false).await;
         Exit::Yes
     })
+}
+
+/// Whether a `resume` closes the old ports. Fails if that would cut off a client.
+async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, Exit> {
+    let change = store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.ok().and_then(|doc| doc.change);
+    if !change.is_some_and(|change| change.awaits_clients()) {
+        return Ok(false);
+    }
+    let old = old_port::read(config, store).await;
+    if force || !old.is_in_use() && old.unreported.is_empty() {
+        return Ok(true);
+    }
+    let (clients, help) = (old.lines().join("\n"), "to close them anyway: kafka-node apply resume --force");
+    Err(fail(
+        Exit::TryLater,
+        &format!("nothing was changed: clients may still use the old ports\n{clients}\n  help: {help}"),
+    ))
+}
+
+/// What the operator has to decide.
+fn before_closing(config: &Config, clients: &[String]) -> String {
+    format!(
+        "{}\nthe old ports are still open to everybody: create users and ACLs, and move the clients to port {}\n  \
+         help: to close the old ports: kafka-node apply resume; to go back: kafka-node apply abort",
+        clients.join("\n"),
+        config.security.port
+    )
 }
 
 async fn begin(
@@ -220,7 +259,7 @@ async fn begin(
     let exit = match change.filter(|_| !start.dry_run) {
         Some((id, joined)) if !start.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
             let screen = if start.json { Screen::silent() } else { Screen::new() };
-            follow(command.documents, Some(&id), start.yes && joined.is_some(), screen).await
+            follow(config, command.documents, Some(&id), start.yes && joined.is_some(), screen).await
         }
         Some(_) => {
             let what = if request.job.is_some() { "job" } else { "change" };
@@ -287,7 +326,7 @@ fn has_left(node: &str) -> String {
     format!("{node} has left the cluster: its [[node]] can be deleted on all nodes; then run kafka-node apply")
 }
 
-async fn status(store: &Store, json: bool) -> Exit {
+async fn status(config: &Config, store: &Store, json: bool) -> Exit {
     let (doc, roll) = match store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await {
         Ok(read) => read,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the change: {error}")),
@@ -297,8 +336,15 @@ async fn status(store: &Store, json: bool) -> Exit {
         return Exit::Yes;
     };
     let roll = roll.as_ref();
-    let lines = [change.lines(roll, &now()), stage_lines(store, change.flow.roll_in_progress(roll)).await].concat();
-    print(&if json { ApplyDoc { survey: None, ..doc.clone() }.render() } else { lines.join("\n") });
+    let mut lines = [change.lines(roll, &now()), stage_lines(store, change.flow.roll_in_progress(roll)).await].concat();
+    let mut document = ApplyDoc { survey: None, ..doc.clone() }.render();
+    if change.awaits_clients() {
+        let (old, mut fields) = (old_port::read(config, store).await, document.parse().unwrap_or(json!({})));
+        fields["old_port"] = old.json();
+        document = fields.to_string();
+        lines.push(before_closing(config, &old.lines()));
+    }
+    print(&if json { document } else { lines.join("\n") });
     match change.flow.current_state(roll) {
         RollState::Running | RollState::Paused { .. } | RollState::Done => Exit::Yes,
         RollState::Stopped { .. } | RollState::Aborted { .. } => Exit::No,
@@ -307,7 +353,7 @@ async fn status(store: &Store, json: bool) -> Exit {
 
 /// Shows the progress until the end or an interruption. `id` is that of the change which this command has started or
 /// joined. Commands that only join would pile up during a pause, so they watch `until_pause`.
-async fn follow(store: &Store, id: Option<&str>, until_pause: bool, mut screen: Screen) -> Exit {
+async fn follow(config: &Config, store: &Store, id: Option<&str>, until_pause: bool, mut screen: Screen) -> Exit {
     const INTERRUPTED: &str = "stopped watching; the change continues. Watch again: kafka-node apply status --watch; end it: kafka-node apply abort";
     let look = async |screen: &mut Screen| {
         let read = store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await;
@@ -322,6 +368,9 @@ async fn follow(store: &Store, id: Option<&str>, until_pause: bool, mut screen: 
         let roll = roll.as_ref();
         let online = if change.flow.roll_in_progress(roll).is_some() { online(store).await } else { None };
         screen.show(change.progress(roll, online.as_deref(), &now()));
+        if change.awaits_clients() {
+            return Some((Exit::Yes, before_closing(config, &old_port::read(config, store).await.lines())));
+        }
         conclude(&change, change.flow.current_state(roll), until_pause)
     };
     let end = screen.watch(look).await;
@@ -345,6 +394,9 @@ fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End
         }
         RollState::Running | RollState::Paused { .. } => return None,
         RollState::Done => (Exit::Yes, format!("the {what} is done{}", removed.collect::<String>())),
+        RollState::Aborted { .. } if change.is_way_back() && change.flow.stage().is_none() => {
+            (Exit::No, format!("the cluster is open again\n  help: remove [security] enabled, or secure it: {again}"))
+        }
         RollState::Aborted { .. } => {
             (Exit::No, format!("the {what} was aborted; the completed steps stay\n  help: to continue: {again}"))
         }

@@ -135,6 +135,9 @@ Exit codes:
         /// Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
+        /// As it will be when [security] enabled has secured this node
+        #[arg(long)]
+        secured: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -416,7 +419,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Run => run::run(&line.source),
         Command::Check { reload: true, .. } => run::check_reload(&line.source),
         Command::Check { json, .. } => with_config(&line.source, |config| check::check(config, json)),
-        Command::Plan { diff, json } => with_config(&line.source, |config| plan::plan(config, diff, json)),
+        Command::Plan { diff, secured, json } => {
+            with_config(&line.source, |config| plan::plan(config, diff, secured, json))
+        }
         Command::Warm => with_config(&line.source, warm::warm),
         Command::Status(args) if args.cluster => {
             with_running(&line.source, |config| cluster_status::show(config, &line.source, args))

@@ -11,9 +11,11 @@ use serde_json::{Value, json};
 
 use crate::checks::judge_release;
 use crate::config::Config;
+use crate::config::security::SecurityPhase;
 use crate::inspection::node::other_brokers;
 use crate::jvm::archive::Archive;
 use crate::jvm::pending::{Comparison, compare};
+use crate::machine::chosen_security;
 use crate::machine::host::{self, HostRoot};
 use crate::model::Role;
 use crate::plan::diff::Difference;
@@ -24,7 +26,11 @@ use crate::report::ask;
 use super::Exit;
 use super::common::{fail, print, print_error};
 
-pub(super) fn plan(config: Config, only_differences: bool, json: bool) -> Exit {
+pub(super) fn plan(config: Config, only_differences: bool, secured: bool, json: bool) -> Exit {
+    let config = match secured.then(|| chosen_security::in_phase(&config, SecurityPhase::Closed)).transpose() {
+        Ok(secured) => secured.unwrap_or(config),
+        Err(error) => return fail(Exit::BadConfig, &error.to_string()),
+    };
     if only_differences {
         return diff(config, json);
     }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::config::{self, Config, Source};
+use crate::machine::chosen_security::with_all_ports;
 use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::node_release::chosen_release;
 use crate::machine::programs::SystemPrograms;
@@ -88,7 +89,7 @@ pub(super) fn setup_from_files(files: &SourceArgs, args: SetupArgs) -> Exit {
     let first_release = args.release.as_deref().or_else(|| named_version(args.kafka.as_deref()?));
     match offer_id(&source, &HostRoot::machine(), first_release, args.yes) {
         Ok(Some((config, offer))) => setup(&config, SetupArgs { id_offer: Some(offer), ..args }),
-        Ok(None) => with_config(files, |config| setup(&config, args.with_migration(&source))),
+        Ok(None) => with_config(files, |config| setup(&with_all_ports(&config), args.with_migration(&source))),
         Err(error) => fail(Exit::BadConfig, &error.to_string()),
     }
 }

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::security::SecurityPhase;
 use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::{self, HostRoot};
@@ -42,6 +43,10 @@ pub struct Record {
 impl Record {
     pub fn of(plan: &Plan) -> Record {
         Record { texts: plan.config.origin.texts(), release: release(plan), failed: None }
+    }
+
+    pub fn security(&self) -> SecurityPhase {
+        self.texts.security.unwrap_or_default()
     }
 
     /// `None` if there is no usable record. Blocks.

@@ -20,6 +20,7 @@ use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
+use crate::machine::chosen_security::with_all_ports;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::installed::successor_runs;
 use crate::machine::node_config::load_in_phase;
@@ -68,10 +69,11 @@ fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
             examine_directories(&mut report, &loaded.as_running(&running), config, &running);
             let checked = examine_jvms(&mut report, loaded, config, &running);
             report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
+            super::securing::examine(&mut report, config, &running);
         }
         Err(error) => report.problems.push(error.one_line().to_owned()),
     }
-    (report, config.ok())
+    (report, config.ok().map(|config| with_all_ports(&config)))
 }
 
 /// What runs, without a look at the files. Blocks.

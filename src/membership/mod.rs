@@ -6,6 +6,7 @@ pub mod examination;
 pub mod left;
 pub mod moves;
 pub mod old_port;
+mod securing;
 pub mod used;
 pub mod voters;
 

@@ -15,3 +15,4 @@ mod rejects;
 mod released;
 mod secret_files;
 mod secrets;
+mod security;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Node;
+use crate::config::security::SecurityPhase;
 use crate::model::Role;
 
 use super::servers::ServerData;
@@ -40,6 +41,8 @@ pub struct NodeReport {
     pub server_lines: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server_data: Option<ServerData>,
+    /// The lowest and the highest phase in which its JVMs run or would start.
+    pub security: [SecurityPhase; 2],
     /// The JVMs that differ from the files, also one whose role is gone.
     pub restarts: Vec<Restart>,
     /// The properties of the running broker that decide what it deletes.

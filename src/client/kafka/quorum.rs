@@ -68,11 +68,38 @@ pub async fn describe(controllers: &[Controller]) -> Result<(&Controller, Quorum
     }
 }
 
-async fn probe_in(api: (i16, i16), controller: &Controller, limit: Duration) -> ControllerOutcome {
+/// A voter for which a dynamic quorum has stored no `listener` with this name. A controller that connects by that name
+/// could not find it.
+pub(crate) async fn voter_without(controllers: &[Controller], listener: &str) -> Result<Option<i32>, String> {
+    const WHAT: &str = "the endpoints of the voters";
+    let (leader, request) = (leading(controllers, EXCHANGE_LIMIT).await?, describe_request(DESCRIBE_DIRECTORIES));
+    let reply = timeout(EXCHANGE_LIMIT * 2, leader.send(&request)).await.ok().and_then(Result::ok);
+    let reply = reply.ok_or("the active controller does not describe the quorum")?;
+    let mut fields = Fields::of(&reply, CORRELATION)?;
+    let ControllerOutcome::Leads(mut quorum) = read_quorum(&mut fields, true)? else {
+        return Err("the active controller has changed".to_owned());
+    };
+    for _ in 0..fields.compact(WHAT)? {
+        let id = fields.int(WHAT)?;
+        for _ in 0..fields.compact(WHAT)? {
+            let (name, _host, _port) = (fields.compact_text(WHAT)?, fields.compact_text(WHAT)?, fields.short(WHAT)?);
+            quorum.voters.retain(|voter| voter.id != id || name != listener.as_bytes());
+            fields.tags()?;
+        }
+        fields.tags()?;
+    }
+    Ok(quorum.voters.iter().find(|voter| voter.directory.is_some()).map(|voter| voter.id))
+}
+
+fn describe_request(api: (i16, i16)) -> Vec<u8> {
     // The zeros at the end are the partition's index (4 bytes) and the empty tagged fields of partition, topic and
     // request (3 bytes).
     let body = [&[0, 2, METADATA.len() as u8 + 1], &METADATA[..], &[2, 0, 0, 0, 0, 0, 0, 0]].concat();
-    match timeout(limit, controller.send_in_turn(&request(api, CORRELATION, &body))).await {
+    request(api, CORRELATION, &body)
+}
+
+async fn probe_in(api: (i16, i16), controller: &Controller, limit: Duration) -> ControllerOutcome {
+    match timeout(limit, controller.send_in_turn(&describe_request(api))).await {
         Ok(Ok(reply)) => {
             match parse_quorum(&reply, api == DESCRIBE_DIRECTORIES).unwrap_or_else(ControllerOutcome::Invalid) {
                 ControllerOutcome::NoAccess(reason) => {
@@ -287,12 +314,22 @@ async fn ask(controller: &Controller, api: (i16, i16), body: &[u8]) -> Result<Ve
 /// Parses a complete reply to DescribeQuorum. Version 2 `has_directories`, error messages and the voters' addresses.
 fn parse_quorum(reply: &[u8], has_directories: bool) -> Result<ControllerOutcome, String> {
     let mut fields = Fields::of(reply, CORRELATION)?;
+    let outcome = read_quorum(&mut fields, has_directories)?;
+    if !has_directories && matches!(outcome, ControllerOutcome::Leads(_)) {
+        fields.tags()?;
+        fields.end()?;
+    }
+    Ok(outcome)
+}
+
+/// Reads a leader's reply up to the end of its topics.
+fn read_quorum(fields: &mut Fields<'_>, has_directories: bool) -> Result<ControllerOutcome, String> {
     fields.tags()?;
     let error = |fields: &mut Fields<'_>, what| {
         let code = fields.short(what)?;
         if has_directories { fields.compact_text("the error message").map(|_| code) } else { Ok(code) }
     };
-    let mut code = error(&mut fields, "the error code")?;
+    let mut code = error(fields, "the error code")?;
     if code == 0 {
         let topics = fields.compact("the list of topics")?;
         fields.compact_text("the topic's name")?;
@@ -303,7 +340,7 @@ fn parse_quorum(reply: &[u8], has_directories: bool) -> Result<ControllerOutcome
             ));
         }
         fields.int("the partition's index")?;
-        code = error(&mut fields, "the partition's error code")?;
+        code = error(fields, "the partition's error code")?;
     }
     match code {
         0 => {}
@@ -317,13 +354,10 @@ fn parse_quorum(reply: &[u8], has_directories: bool) -> Result<ControllerOutcome
     }
     let (leader, epoch) = (fields.int("the leader's id")?, fields.int("the leader's epoch")?);
     let high_watermark = fields.long("the high watermark")?;
-    let voters = replicas(&mut fields, has_directories, "the list of voters")?;
-    let observers = replicas(&mut fields, has_directories, "the list of observers")?;
-    if !has_directories {
-        for _structure in ["partition", "topic", "reply"] {
-            fields.tags()?;
-        }
-        fields.end()?;
+    let voters = replicas(fields, has_directories, "the list of voters")?;
+    let observers = replicas(fields, has_directories, "the list of observers")?;
+    for _structure in ["partition", "topic"] {
+        fields.tags()?;
     }
     // The leader reports the time of its reply as its own time, so no other time is later.
     let now = voters.iter().map(|(.., caught_up)| *caught_up).max().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Requests to ZooKeeper: kafka-node's own `session`, the state of a server (`srvr`), and closing the session of a
 //! crashed broker (`fence`).
 
+pub(crate) mod acls;
 pub(crate) mod config_znode;
 pub mod fence;
 pub mod session;

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 
 use crate::client::connection::connector::Connector;
+use crate::config::security::SecurityPhase;
 use crate::config::{Config, Ensemble, Server};
 use crate::model::{BrokerId, RegistrationOutcome, Role, SessionId};
 use crate::security::file::read_file;
@@ -58,6 +59,8 @@ pub struct ZooKeeperSession {
     jaas_file: Option<JaasFile>,
     /// Kafka protects its znodes with ACLs (`zookeeper.set.acl`).
     has_acls: bool,
+    /// `[security] enabled` has secured the ensemble. Kafka itself leaves the root open.
+    protects_root: bool,
     /// The session belongs to Kafka's own ZooKeeper user.
     logged_in: AtomicBool,
     /// The last attempt to open a session failed at the TLS handshake or the login.
@@ -161,6 +164,7 @@ impl ZooKeeperSession {
             tls,
             jaas_file: JaasFile::of(config, Role::Kafka),
             has_acls: acls.is_some_and(|property| property.value.trim().eq_ignore_ascii_case("true")),
+            protects_root: config.security.covers_zookeeper && config.security.phase == SecurityPhase::Closed,
             ..ZooKeeperSession::with(servers, chroot.clone())
         }
     }
@@ -175,6 +179,7 @@ impl ZooKeeperSession {
             client,
             jaas_file: None,
             has_acls: false,
+            protects_root: false,
             logged_in,
             is_locked_out,
             moved,
@@ -189,7 +194,11 @@ impl ZooKeeperSession {
 
     /// Whether new znodes get ACLs, as those of Kafka.
     pub(crate) fn protects(&self) -> bool {
-        self.has_acls && self.logged_in.load(Ordering::Relaxed)
+        self.has_acls && self.is_logged_in()
+    }
+
+    pub(crate) fn is_logged_in(&self) -> bool {
+        self.logged_in.load(Ordering::Relaxed)
     }
 
     /// The login in the section `Client` of the broker's JAAS file. A server without SASL ignores it.
@@ -390,7 +399,7 @@ impl ZooKeeperSession {
                 Ok(client) => {
                     let client = self.below_chroot(client).await?;
                     if self.protects() {
-                        protect(&client).await;
+                        protect(&client, self.protects_root).await;
                     }
                     let open = OpenSession { client, disconnected_since: None, companion: JoinSet::new() };
                     return Ok((session.insert(open).client.clone(), false));

@@ -47,8 +47,8 @@ pub(crate) fn created(mode: CreateMode, protects: bool) -> CreateOptions<'static
 
 /// Protects the znodes that were created before `zookeeper.set.acl`. A znode that another user has protected stays as
 /// it is.
-pub(crate) async fn protect(client: &Client) {
-    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, APPLY, WATCHDOG] {
+pub(crate) async fn protect(client: &Client, with_root: bool) {
+    for path in [HOME, NODES, ALIVE, LOCK, ROLL, UPGRADE, APPLY, WATCHDOG].into_iter().chain(with_root.then_some("/")) {
         if let Ok((acls, _)) = client.get_acl(path).await
             && acls.iter().any(|acl| acl.scheme() == "world" && acl.permission() != Permission::READ)
         {

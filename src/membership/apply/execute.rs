@@ -21,7 +21,7 @@ use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, for
 use crate::membership::placement::{Goal, Layout};
 use crate::membership::report::NodeReport;
 use crate::membership::voters::change;
-use crate::membership::{ensemble, left};
+use crate::membership::{ensemble, left, securing};
 use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, WorkTask};
 use crate::plan::make;
 use crate::report::ask;
@@ -126,6 +126,9 @@ impl Site for RealSite<'_> {
                 let servers: Vec<NodeName> = servers.iter().map(NodeName::new).collect();
                 ensemble::choose_members(&files(config)?, &servers).map(|()| None)?
             }
+            Action::ChoosePhase(phase) => securing::choose(&files(config)?, *phase)?,
+            Action::ProveLogins => securing::prove_logins(config).await?,
+            Action::SetZnodeAcls { protects } => securing::set_znode_acls(config, *protects).await.map(|()| None)?,
             Action::Reload => {
                 let files = files(config)?;
                 if files.origin.has_same_content(&config.origin) {

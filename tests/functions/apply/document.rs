@@ -57,7 +57,7 @@ fn roll(state: RollState) -> RollDoc {
 }
 
 fn ordered(change: Change, order: Order) -> Change {
-    doc(change).ordered(order, None, None, "root").unwrap().change.unwrap()
+    doc(change).ordered(order, None, None, "root", "").unwrap().change.unwrap()
 }
 
 /// The duty of n1.
@@ -132,7 +132,7 @@ fn a_pause_lets_the_batch_end_and_a_resume_can_change_the_throttle() {
     assert_eq!(duty(&paused, None), Some(Duty::Halt(Mode::Pause)));
     paused.rests = true;
     assert_eq!(waits(&paused), [None; 4]);
-    let resumed = doc(paused).ordered(RESUME, Some(5000), None, "root").unwrap().change.unwrap();
+    let resumed = doc(paused).ordered(RESUME, Some(5000), None, "root", "").unwrap().change.unwrap();
     assert_eq!((duty(&resumed, None), resumed.throttle), (Some(Duty::Work(&drain())), 5000));
     assert_eq!(duty(&ordered(resumed, Order::Pause), None), Some(Duty::Halt(Mode::Pause)));
 }
@@ -143,7 +143,10 @@ fn an_aborted_change_has_work_until_nothing_of_its_moves_is_left() {
     assert_eq!(duty(&aborted, None), Some(Duty::Halt(Mode::Abort)));
     aborted.moving = Moving::default();
     assert_eq!(doc(aborted.clone()).seen_by(&node("n1"), None), None);
-    assert_eq!(doc(aborted.clone()).ordered(RESUME, None, None, "root"), Err("no change is in progress".to_owned()));
+    assert_eq!(
+        doc(aborted.clone()).ordered(RESUME, None, None, "root", ""),
+        Err("no change is in progress".to_owned())
+    );
     aborted.complete("");
     assert_eq!(aborted.flow.state, Order::Abort.state("root"), "a late worker does not make it done");
 }
@@ -155,7 +158,7 @@ fn a_change_and_its_rolling_restart_follow_each_other() {
     assert_eq!(duty(&change, Some(&roll(RollState::Done))), Some(Duty::Work(&restart())));
     assert_eq!(duty(&change, Some(&roll(Order::Abort.state("root")))), Some(Duty::FollowOperator));
     assert_eq!(duty(&ordered(change.clone(), Order::Pause), Some(&running)), Some(Duty::FollowOperator));
-    let resume = |throttle| doc(change.clone()).ordered(RESUME, throttle, Some(&running), "root").map(drop);
+    let resume = |throttle| doc(change.clone()).ordered(RESUME, throttle, Some(&running), "root", "").map(drop);
     assert_eq!((resume(None), resume(Some(5000))), (Err("the rolling restart is already running".to_owned()), Ok(())));
 }
 
@@ -206,7 +209,7 @@ fn the_stored_format_stays() {
 fn an_aborted_move_between_disks_asks_for_a_restart() {
     let disks = Stage::Move { goal: Goal { directories: vec![(BrokerId(1), "/a".to_owned())], ..Goal::default() } };
     let asks = |doc: ApplyDoc| doc.change.expect("a change").lines(None, "").concat().contains("roll restart");
-    let aborted = |stage| doc(change(&[stage])).ordered(Order::Abort, None, None, "root").expect("an order");
+    let aborted = |stage| doc(change(&[stage])).ordered(Order::Abort, None, None, "root", "").expect("an order");
     assert_eq!([aborted(disks.clone()), aborted(drain()), doc(change(&[disks]))].map(asks), [true, false, false]);
 }
 

@@ -24,6 +24,8 @@ mod entries;
 mod irreversible;
 #[path = "planning/jobs.rs"]
 mod jobs;
+#[path = "planning/securing.rs"]
+mod securing;
 #[path = "planning/servers.rs"]
 mod servers;
 

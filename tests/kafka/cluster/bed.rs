@@ -18,6 +18,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use kafka_node::config::{Config, ConfigError, Source};
 use kafka_node::machine::node_config::load_in_phase;
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::archives;
@@ -113,6 +114,35 @@ impl Bed {
         self.running[n - 1] = Some(child);
     }
 
+    /// The numbers of the nodes.
+    pub fn nodes(&self) -> std::ops::RangeInclusive<usize> {
+        1..=self.running.len()
+    }
+
+    /// Starts all nodes, and waits until they are ready.
+    pub fn start_all(&mut self) {
+        self.nodes().for_each(|n| self.start(n));
+        self.nodes().for_each(|n| drop(self.until(n, "ready", super::START, super::ready)));
+    }
+
+    /// Kills the processes of all nodes, but not that of a `client`, and empties what a boot empties.
+    pub fn cut_power(&mut self, client: Option<u32>) {
+        for n in self.nodes() {
+            let tasks = fs::read_dir(format!("/proc/{}/task", self.supervisor(n))).expect("a supervisor").flatten();
+            let children: String = tasks.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+            signal(self.supervisor(n), Signal::SIGKILL);
+            children.split_whitespace().flat_map(str::parse).for_each(|pid| signal(pid, Signal::SIGKILL));
+        }
+        self.nodes().for_each(|n| _ = self.ended(n, super::STOP));
+        self.until(1, "without JVMs", super::STOP, |_| {
+            let left = self.processes().into_iter().filter(|(pid, _)| Some(*pid) != client);
+            left.inspect(|(pid, _)| signal(*pid, Signal::SIGKILL)).count() == 0
+        });
+        for runtime_dir in self.nodes().map(|n| self.node_dir(n).join("run")) {
+            fs::remove_dir_all(&runtime_dir).and_then(|()| fs::create_dir(&runtime_dir)).expect("an empty directory");
+        }
+    }
+
     /// The pid of the supervisor of node `n`.
     pub fn supervisor(&self, n: usize) -> u32 {
         self.running[n - 1].as_ref().expect("the node was started").id()
@@ -120,7 +150,7 @@ impl Bed {
 
     /// SIGTERM to the supervisor of node `n`.
     pub fn terminate(&self, n: usize) {
-        signal(self.supervisor(n), nix::sys::signal::Signal::SIGTERM);
+        signal(self.supervisor(n), Signal::SIGTERM);
     }
 
     /// Waits until the supervisor of node `n` has exited.
@@ -243,7 +273,7 @@ impl Bed {
 impl Drop for Bed {
     fn drop(&mut self) {
         for child in self.running.iter().flatten() {
-            signal(child.id(), nix::sys::signal::Signal::SIGTERM);
+            signal(child.id(), Signal::SIGTERM);
         }
         let begin = Instant::now();
         for child in self.running.iter_mut().flatten() {
@@ -254,13 +284,13 @@ impl Drop for Bed {
             let _ = child.wait();
         }
         for (pid, _) in self.processes() {
-            signal(pid, nix::sys::signal::Signal::SIGKILL);
+            signal(pid, Signal::SIGKILL);
         }
     }
 }
 
 /// Sends `signal` to `pid`. It is no error if the process has already exited.
-pub fn signal(pid: u32, signal: nix::sys::signal::Signal) {
+pub fn signal(pid: u32, signal: Signal) {
     let pid = nix::unistd::Pid::from_raw(i32::try_from(pid).expect("a pid"));
     let _ = nix::sys::signal::kill(pid, signal);
 }

@@ -176,7 +176,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     /// Changes the state of the change, and that of its rolling restart if there is one.
     pub async fn order(&self, order: Order, throttle: Option<u64>) -> Result<(), CommandError> {
         let (_, roll) = self.documents.read_with_roll::<ApplyDoc>().await.map_err(CommandError::unavailable)?;
-        let ordered = |doc: &ApplyDoc| doc.ordered(order, throttle, roll.as_ref(), &self.by);
+        let ordered =
+            |doc: &ApplyDoc| doc.ordered(order, throttle, roll.as_ref(), &self.by, &self.documents.wall_clock());
         orders::give(self.documents, order, &self.by, ordered).await.inspect(|()| self.planner.wake_supervisor())
     }
 

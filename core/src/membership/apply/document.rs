@@ -25,6 +25,7 @@ use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
+use super::securing::way_back;
 use super::stage::{Stage, named};
 
 /// The worker writes the document at least this often. Each write is read by all nodes.
@@ -41,8 +42,10 @@ pub const EDITED: &str =
     "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
 /// The beginning of the reason of each rolling restart that is a stage.
 pub(super) const ROLL_REASON: &str = "apply, step";
-/// The format version of a document whose job has work left.
-const WITH_JOB: u64 = 2;
+/// The format version of a document whose job has work left, or whose change secures the cluster.
+const LATEST_FORMAT: u64 = 2;
+/// The end of the id of a change that undoes an aborted one.
+const BACK: &str = "-back";
 const WHAT: &str = "the plan of apply";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,14 +129,15 @@ impl Procedure for ApplyDoc {
 
     fn parse(bytes: &[u8]) -> Result<ApplyDoc, ParseError> {
         let doc: ApplyDoc =
-            if bytes.is_empty() { ApplyDoc::default() } else { json::parse_up_to(WITH_JOB, bytes, WHAT)? };
+            if bytes.is_empty() { ApplyDoc::default() } else { json::parse_up_to(LATEST_FORMAT, bytes, WHAT)? };
         doc.change.iter().try_for_each(|change| check_name(&change.flow.id, "id", WHAT))?;
         Ok(doc)
     }
 
     fn render(&self) -> String {
-        match self.change.as_ref().is_some_and(|change| change.job().is_some() && change.is_active(None)) {
-            true => json::render_as(WITH_JOB, self),
+        let secures = |change: &Change| change.flow.stages.iter().any(Stage::is_of_securing);
+        match self.change.as_ref().is_some_and(|it| it.job().is_some() && it.is_active(None) || secures(it)) {
+            true => json::render_as(LATEST_FORMAT, self),
             false => json::render(self),
         }
     }
@@ -241,19 +245,33 @@ impl ApplyDoc {
         Ok(doc)
     }
 
-    /// The document after an operator's order, with a new `throttle` if there is one.
+    /// The document after an operator's order, with a new `throttle` if there is one. An abort replaces a change that
+    /// has begun to secure the cluster by its way back.
     pub fn ordered(
         &self,
         order: Order,
         throttle: Option<u64>,
         roll: Option<&RollDoc>,
         by: &str,
+        now: &str,
     ) -> Result<ApplyDoc, String> {
         let mut doc = self.clone();
         let change = doc.change.as_mut().filter(|change| !change.flow.is_over(roll));
         let change = change.ok_or("no change is in progress")?;
         // A new throttle alone is no reason to refuse.
         order.check_roll(&change.flow, roll, by).or_else(|reason| throttle.map(drop).ok_or(reason))?;
+        if order == (Order::Resume { agrees: false }) && change.awaits_clients() {
+            return Err(
+                "the next steps close the old ports: see kafka-node apply status, and resume without --throttle".into(),
+            );
+        }
+        let back = way_back(&change.flow);
+        if order == Order::Abort && !back.is_empty() {
+            let aborted = std::mem::replace(&mut change.flow, Workflow::new(back));
+            change.flow.start(&(aborted.id + BACK), by, now);
+            (change.parts, change.beat) = (Parts::default(), change.beat + 1);
+            return Ok(doc);
+        }
         if let RollState::Stopped { .. } = change.flow.state {
             change.parts = Parts::default();
         }
@@ -270,7 +288,21 @@ impl Change {
     }
 
     fn title(&self) -> &'static str {
-        if self.job().is_some() { "job" } else { "change of the configuration" }
+        match self.job() {
+            Some(_) => "job",
+            None if self.is_way_back() => "way back to the open cluster",
+            None => "change of the configuration",
+        }
+    }
+
+    pub fn is_way_back(&self) -> bool {
+        self.flow.id.ends_with(BACK)
+    }
+
+    /// Whether the operator has to agree that the old ports are closed.
+    pub fn awaits_clients(&self) -> bool {
+        matches!(self.flow.stage(), Some(Stage::AwaitClients { .. }))
+            && matches!(self.flow.state, RollState::Paused { .. } | RollState::Stopped { .. })
     }
 
     /// Whether it is not over, or has left something to undo.
@@ -336,7 +368,12 @@ impl Change {
     pub fn complete(&mut self, at: &str) {
         let aborted = Some(self.flow.state.clone()).filter(|state| matches!(state, RollState::Aborted { .. }));
         self.flow.advance(at);
-        self.flow.state = aborted.unwrap_or(self.flow.state.clone());
+        self.flow.state = aborted.unwrap_or(match (&self.flow.state, self.flow.stage()) {
+            (RollState::Running, Some(Stage::AwaitClients { .. })) => Order::Pause.state("kafka-node"),
+            // Automation must not secure the cluster again.
+            (RollState::Done, _) if self.is_way_back() => Order::Abort.state(&self.flow.by),
+            (state, _) => state.clone(),
+        });
         (self.parts, self.moving.progress) = (Parts::default(), None);
     }
 
@@ -365,6 +402,7 @@ impl Change {
     fn detail(&self) -> Option<String> {
         let (missing, worker) = (self.missing_parts(), self.workers.first());
         match &self.moving.progress {
+            _ if self.awaits_clients() => Some("waiting for kafka-node apply resume".to_owned()),
             _ if self.flow.state != RollState::Running && self.moving.progress.is_none() => None,
             Some(progress) => Some(progress.to_string()),
             None if missing.is_empty() => worker.map(|worker| format!("waiting for {worker}")),

@@ -8,6 +8,7 @@ mod entries;
 pub mod irreversible;
 mod job;
 pub mod planning;
+mod securing;
 pub mod seen;
 mod server_changes;
 pub mod stage;

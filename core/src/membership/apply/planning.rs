@@ -22,7 +22,7 @@ use super::entries::{self, doubtful_id, strangers, unknown_entry};
 use super::seen::Seen;
 use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
-use super::{irreversible, job};
+use super::{irreversible, job, securing};
 
 const DEFAULT_THROTTLE: u64 = 50 * MIB;
 const CANCELLING: &str = "the moves of the aborted change are still being cancelled: see kafka-node apply status";
@@ -83,6 +83,7 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
         planner.planned.irreversible =
             irreversible::sentences(config, &known.reports, &known.seen, known.layout.as_ref().ok());
         planner.all_stages(request);
+        planner.refusals.extend(securing::plan(config, known, &mut planner.planned).err());
     }
     if planner.refusals.is_empty() {
         planner.unlisted_voters();

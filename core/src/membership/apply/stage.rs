@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::config::security::SecurityPhase;
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Role};
 
@@ -52,6 +53,22 @@ pub enum Stage {
         broker: Option<BrokerId>,
         controller: Option<i32>,
     },
+    /// These nodes choose the phase for the next start of their JVMs. `back`: it is an earlier one.
+    Secure {
+        phase: SecurityPhase,
+        back: bool,
+        nodes: Vec<String>,
+    },
+    ProveLogins {
+        nodes: Vec<String>,
+    },
+    /// The change pauses here. `from` is the highest phase that a node had before the change.
+    AwaitClients {
+        from: SecurityPhase,
+    },
+    Znodes {
+        protects: bool,
+    },
 }
 
 impl Stage {
@@ -60,17 +77,29 @@ impl Stage {
             || matches!(self, Stage::Restart { drains, .. } if !drains.is_empty())
     }
 
+    pub(super) fn is_of_securing(&self) -> bool {
+        matches!(
+            self,
+            Stage::Secure { .. } | Stage::ProveLogins { .. } | Stage::AwaitClients { .. } | Stage::Znodes { .. }
+        )
+    }
+
     /// The nodes that each do their own part. Empty if one node, the worker, does the stage for the cluster.
     pub fn own_parts(&self) -> &[String] {
         match self {
-            Stage::Reload { nodes, .. } | Stage::RestartServers { nodes } => nodes,
+            Stage::Reload { nodes, .. }
+            | Stage::RestartServers { nodes }
+            | Stage::Secure { nodes, .. }
+            | Stage::ProveLogins { nodes } => nodes,
             Stage::StopMember { node, .. } => std::slice::from_ref(node),
             Stage::DynamicQuorum
             | Stage::AddVoter { .. }
             | Stage::RemoveVoter { .. }
             | Stage::Move { .. }
             | Stage::Restart { .. }
-            | Stage::Remove { .. } => &[],
+            | Stage::Remove { .. }
+            | Stage::AwaitClients { .. }
+            | Stage::Znodes { .. } => &[],
         }
     }
 }
@@ -94,6 +123,17 @@ impl fmt::Display for Stage {
             Stage::RestartServers { nodes } => write!(f, "restart zookeeper on {} at the same time", named(nodes)),
             Stage::StopMember { node, role } => write!(f, "stop {role} on {node}"),
             Stage::Remove { node, .. } => write!(f, "stop {node} and remove it from the cluster"),
+            Stage::Secure { phase, back, .. } => f.write_str(match phase {
+                SecurityPhase::Open => "configure the nodes to close the secured ports",
+                SecurityPhase::Offered if *back => "configure the nodes to use the old ports again",
+                SecurityPhase::Offered => "configure the nodes to open the secured ports",
+                SecurityPhase::Used => "configure the nodes to use the secured ports",
+                SecurityPhase::Closed => "configure the nodes to close the old ports",
+            }),
+            Stage::ProveLogins { .. } => f.write_str("log in at the secured ports"),
+            Stage::AwaitClients { .. } => f.write_str("wait until you have moved the clients"),
+            Stage::Znodes { protects: true } => f.write_str("protect the znodes"),
+            Stage::Znodes { protects: false } => f.write_str("remove the protection of the znodes"),
         }
     }
 }

@@ -7,6 +7,7 @@
 //! - A node is marked and stopped only after it was seen without replicas and vote.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::config::security::SecurityPhase;
 use crate::membership::moves::Mode;
 use crate::membership::placement::{Goal, Layout};
 use crate::model::{BrokerId, Role};
@@ -68,9 +69,16 @@ pub enum Action {
     ForgetBroker(BrokerId),
     Unregister(i32),
     ReleaseLock(String),
+    SetZnodeAcls {
+        protects: bool,
+    },
 
     /// Stores the members of ZooKeeper's ensemble for this node.
     ChooseMembers(Vec<String>),
+    /// Stores the phase for this node, unless its old ports are closed already.
+    ChoosePhase(SecurityPhase),
+    /// This node can log in at all secured ports.
+    ProveLogins,
     /// Lets the supervisor reload. Its next child finds that nothing differs.
     Reload,
     RestartServers(Vec<String>),
@@ -168,7 +176,14 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
         .into_iter()
         .flatten()
         .collect(),
-        Stage::Reload { .. } | Stage::RestartServers { .. } | Stage::StopMember { .. } => Vec::new(),
+        Stage::Znodes { protects } => vec![Task::Renew, Task::Do(Action::SetZnodeAcls { protects: *protects })],
+        // The change runs at this stage only after the operator has agreed.
+        Stage::AwaitClients { .. } => Vec::new(),
+        Stage::Reload { .. }
+        | Stage::RestartServers { .. }
+        | Stage::StopMember { .. }
+        | Stage::Secure { .. }
+        | Stage::ProveLogins { .. } => Vec::new(),
     }
 }
 
@@ -183,7 +198,13 @@ fn own_part(stage: &Stage) -> Vec<Task> {
             Some(Action::MarkLeft),
             Some(Action::Stop),
         ],
+        Stage::Secure { phase, .. } => {
+            return vec![Task::Require(Action::ChoosePhase(*phase)), Task::Do(Action::Reload), Task::FinishPart];
+        }
+        Stage::ProveLogins { .. } => return vec![Task::Require(Action::ProveLogins), Task::FinishPart],
         Stage::DynamicQuorum
+        | Stage::AwaitClients { .. }
+        | Stage::Znodes { .. }
         | Stage::AddVoter { .. }
         | Stage::RemoveVoter { .. }
         | Stage::Move { .. }

@@ -18,7 +18,7 @@ use crate::server_jvm::provided;
 const NODES: [usize; 3] = [1, 2, 3];
 
 /// Three nodes with a dynamic quorum, the release that the variable `home` names, and these lines in `[controller]`.
-fn bed(net: &str, home: &str, controller: &str) -> Bed {
+pub fn bed(net: &str, home: &str, controller: &str) -> Bed {
     let bed = Bed::new(net, 3, JAVA_17, "[reboot]\nsettle = '1s'\n");
     let text = format!(
         "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = '{}'\nheap = '384m'\n[controller]\nquorum = 'dynamic'\n{}",

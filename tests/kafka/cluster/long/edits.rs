@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of, signal, waits_for};
 use crate::cluster::claims::say;
-use crate::cluster::{JAVA_11, JAVA_17, START, STOP, ready};
+use crate::cluster::{JAVA_11, JAVA_17, START, ready};
 use crate::quorum::until;
 use crate::server_jvm::provided;
 
@@ -45,11 +45,6 @@ pub fn use_kraft(bed: &Bed) {
         "kraft",
         &format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = '{home}'\nheap = '384m'\n{controller}"),
     );
-}
-
-pub fn start_all(bed: &mut Bed) {
-    NODES.iter().for_each(|n| bed.start(*n));
-    NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -88,21 +83,9 @@ fn is_copying(directory: PathBuf) -> bool {
     fs::read_dir(directory).expect("a directory").flatten().any(|it| it.path().to_string_lossy().ends_with("-future"))
 }
 
-pub fn cut_power(bed: &mut Bed) {
-    let supervisors = NODES.map(|n| bed.status(n)["node"]["supervisor_pid"].as_u64().expect("a supervisor"));
-    supervisors.iter().for_each(|pid| signal(u32::try_from(*pid).expect("a pid"), Signal::SIGKILL));
-    bed.processes().iter().for_each(|(pid, _)| signal(*pid, Signal::SIGKILL));
-    for n in NODES {
-        bed.ended(n, STOP);
-        let runtime_dir = bed.node_dir(n).join("run");
-        fs::remove_dir_all(&runtime_dir).and_then(|()| fs::create_dir(&runtime_dir)).expect("an empty directory");
-    }
-    bed.until(1, "without JVMs", STOP, |_| bed.processes().is_empty());
-}
-
 /// Removes the first directory, which has KRaft's metadata log, and cuts the power while `apply` drains it.
 fn cut_power_during_a_drain(bed: &mut Bed, net: &str) -> Vec<u64> {
-    start_all(bed);
+    bed.start_all();
     fill_topic(net);
     let before = sizes(bed, &["kafka-a", "kafka-b"]);
     assert!(before.iter().all(|bytes| *bytes > 1_000_000), "{before:?}");
@@ -110,8 +93,8 @@ fn cut_power_during_a_drain(bed: &mut Bed, net: &str) -> Vec<u64> {
     let (begun, said) = say(bed, 1, &["apply", "--yes", "--detach", "--throttle", "1k"]);
     assert!(begun, "{said}");
     bed.until(1, "draining", START, |_| NODES.iter().any(|n| is_copying(bed.node_dir(*n).join("kafka-b"))));
-    cut_power(bed);
-    start_all(bed);
+    bed.cut_power(None);
+    bed.start_all();
     assert_eq!(sizes(bed, &["kafka-a", "kafka-b"]), before);
     for n in NODES {
         let (_, said) = say(bed, n, &["plan", "--diff"]);

@@ -8,7 +8,7 @@ use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::NewTopic;
 use kafka_node::model::{BrokerId, PartitionSeen};
 
-use super::edits::{bed, cut_power, start_all, use_kraft};
+use super::edits::{bed, use_kraft};
 use crate::budget;
 use crate::cluster::JAVA_17;
 use crate::cluster::bed::Bed;
@@ -92,8 +92,8 @@ fn cut_power_during(bed: &mut Bed, job: &[&str]) -> Vec<PartitionSeen> {
     };
     succeeds(bed, 1, &[job, &["--yes", "--detach", "--throttle", "4k"]], "the job has started");
     run(until("a move", is_moving));
-    cut_power(bed);
-    start_all(bed);
+    bed.cut_power(None);
+    bed.start_all();
     run(until("the move after the power cut", is_moving));
     succeeds(bed, 2, &[&["--yes", "--json"]], "\"changed\": false");
     succeeds(bed, 1, &[&["resume", "--throttle", "50m"]], "job, started by");
@@ -107,7 +107,7 @@ fn both_jobs_survive_a_power_cut_under_load() {
     budget::take(4, 150);
     let mut bed = bed(NET, JAVA_17);
     use_kraft(&bed);
-    start_all(&mut bed);
+    bed.start_all();
     let (mut written, stops) = (run(create_topic()), Arc::new(AtomicBool::new(false)));
     let producer = std::thread::spawn({
         let stops = stops.clone();

@@ -12,9 +12,9 @@ use crate::cluster::bed::{Bed, QUICK, pid_of};
 use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, assert_nothing_left, ready, stop_all_cleanly};
 
-/// A node with ZooKeeper, and all releases beside `[kafka] home`.
-fn bed() -> Bed {
-    let bed = Bed::new("127.0.55", 1, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
+/// Nodes with ZooKeeper, and all releases beside `[kafka] home`.
+pub fn bed(net: &str, nodes: usize) -> Bed {
+    let bed = Bed::new(net, nodes, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
     let root = bed.config().parent().expect("a directory").to_owned();
     let releases = [("2.6.0", "KAFKA_HOME"), ("3.9.1", "KAFKA_3_HOME"), ("4.4.0", "KAFKA_4_HOME")];
     for (version, variable) in releases {
@@ -29,7 +29,7 @@ fn bed() -> Bed {
     );
     fs::create_dir(root.join("conf.d")).expect("a directory for drop-ins");
     fs::write(root.join("conf.d/migration.toml"), text).expect("a drop-in");
-    fs::create_dir(bed.node_dir(1).join("controller")).expect("a data directory");
+    bed.nodes().for_each(|n| fs::create_dir(bed.node_dir(n).join("controller")).expect("a data directory"));
     bed
 }
 
@@ -43,7 +43,7 @@ fn services(bed: &Bed) -> Vec<String> {
 #[test]
 fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     budget::take(2, 330);
-    let mut bed = bed();
+    let mut bed = bed("127.0.55", 1);
     bed.start(1);
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
 

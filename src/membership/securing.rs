@@ -1,0 +1,144 @@
+//! A node's part in securing a running cluster: what it checks beforehand, and the effects of its tasks.
+//!
+//! Effects: reads the bundle; reads and writes `state_dir`; runs Java; connects to all brokers and quorum members.
+
+use std::time::Duration;
+
+use crate::client::connection::connector::Connector;
+use crate::client::connection::dial::NoConnection;
+use crate::client::kafka::broker::KafkaErrorKind;
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
+use crate::client::zookeeper::acls;
+use crate::client::zookeeper::session::ZooKeeperSession;
+use crate::cluster::store::CLUSTER_TIMEOUT;
+use crate::cluster::watch::questions::ask_directly;
+use crate::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
+use crate::config::{Config, Running};
+use crate::jvm::former::Record;
+use crate::jvm::restart_check::check_next_start;
+use crate::machine::chosen_security::{self, in_phase};
+use crate::machine::host::{HostRoot, facts};
+use crate::model::{BrokerId, RegistrationOutcome, Role};
+use crate::plan::make;
+
+use super::report::NodeReport;
+
+/// For one attempt to change the ACLs of all znodes.
+const ZNODES_LIMIT: Duration = Duration::from_secs(240);
+
+/// Adds the phases of this node to its `report`, and why it cannot be secured. Blocks.
+pub(super) fn examine(report: &mut NodeReport, files: &Config, running: &Running) {
+    let (chosen, state_dir) = (files.security.phase, &files.paths.state_dir);
+    let outdated = report.restarts.iter().filter_map(|restart| Record::read(state_dir, restart.role));
+    let phases = Vec::from_iter(outdated.map(|record| record.security()));
+    report.security = [Ord::min, Ord::max].map(|pick| phases.iter().copied().fold(chosen, pick));
+    if !files.security.enabled || files.this_node().leaves || !report.problems.is_empty() {
+        return;
+    }
+    if report.security == [Open; 2] && has_own_security(&files.as_running(running)) {
+        let problem = "[security] enabled is for clusters without TLS, logins and ACLs, because it would lock out the \
+                       users of this one: remove the key";
+        return report.problems.push(problem.to_owned());
+    }
+    // The phase between these two has no setting that both lack.
+    let checked = [Offered, Closed].into_iter().filter(|phase| *phase > chosen).try_for_each(|it| rehearse(files, it));
+    report.problems.extend(checked.err());
+}
+
+fn has_own_security(config: &Config) -> bool {
+    let node = config.this_node();
+    let mut properties = node.properties.iter().chain(&node.member_properties);
+    node.listeners.iter().any(|listener| listener.protocol != "PLAINTEXT")
+        || properties.any(|it| it.key == "authorizer.class.name" && !it.value.trim().is_empty())
+}
+
+fn rehearse(files: &Config, phase: SecurityPhase) -> Result<(), String> {
+    let config = in_phase(files, phase).map_err(|error| error.one_line().to_owned())?.at_end_of_change();
+    let help = "copy the node's bundle from kafka-node cert create, and run kafka-node setup";
+    config.require_secrets().map_err(|error| format!("{error}; {help}"))?;
+    let facts = facts(&config, &HostRoot::machine()).map_err(|error| error.to_string())?;
+    check_next_start(&make(config, facts), ask_directly).map(drop)
+}
+
+/// Stores `phase`, or returns why not. A machine that was replaced during the change has begun in the last phase.
+pub(super) fn choose(files: &Config, phase: SecurityPhase) -> Result<Option<String>, String> {
+    match (files.security.phase, phase) {
+        (Closed, Used) => Ok(None),
+        (Closed, Open | Offered) => Ok(Some("this node has no old ports, so run kafka-node apply --retry".to_owned())),
+        _ => chosen_security::choose(files, phase).map(|()| None),
+    }
+}
+
+pub(super) async fn set_znode_acls(loaded: &Config, protects: bool) -> Result<(), String> {
+    // This node's broker may still run without the login.
+    let session = ZooKeeperSession::of(&in_phase(loaded, Used).map_err(|error| error.one_line().to_owned())?);
+    let done = session.ask(ZNODES_LIMIT, |client| async move { Ok(acls::set_all(&client, protects).await?) }).await;
+    session.close().await;
+    done.map_err(|error| format!("cannot change the ACLs of the znodes: {error}"))
+}
+
+/// Logs in at the new port of every broker and quorum member, as this node's JVMs will. Returns the reason if one of
+/// them rejects that, and fails if one does not respond.
+pub(super) async fn prove_logins(loaded: &Config) -> Result<Option<String>, String> {
+    let config = in_phase(loaded, Used).map_err(|error| error.one_line().to_owned())?;
+    let left = Vec::from_iter(config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()));
+    let config = &config.without_nodes(&left);
+    let rejection = match at_brokers(config).await? {
+        Some(reason) => Some(reason),
+        None if config.uses_controllers() => at_controllers(config).await?,
+        None => at_zookeeper(config).await?,
+    };
+    Ok(rejection.map(|reason| format!("{reason}; all bundles must come from one directory of kafka-node cert create")))
+}
+
+async fn at_brokers(config: &Config) -> Result<Option<String>, String> {
+    for listener in config.nodes.iter().flat_map(|node| node.listeners_for_nodes()) {
+        let mut client = Connector::to_listener(config, listener).client(listener.advertised.to_string());
+        match client.metadata(Some(&[]), CLUSTER_TIMEOUT).await {
+            Ok(_) => {}
+            Err(error) if matches!(error.kind, KafkaErrorKind::NoConnection(NoConnection::Access(_))) => {
+                return Ok(Some(error.to_string()));
+            }
+            Err(error) => return Err(error.to_string()),
+        }
+    }
+    Ok(None)
+}
+
+async fn at_controllers(config: &Config) -> Result<Option<String>, String> {
+    let (controllers, port) = (Controller::all(config), config.controller.port);
+    for (id, outcome) in quorum::probe_all(&controllers, CLUSTER_TIMEOUT).await {
+        match outcome {
+            ControllerOutcome::Leads(_) | ControllerOutcome::Follows => {}
+            ControllerOutcome::NoAccess(reason) => return Ok(Some(format!("controller {id}: {reason}"))),
+            ControllerOutcome::Refused | ControllerOutcome::TimedOut | ControllerOutcome::Invalid(_) => {
+                return Err(format!("the controller {id} does not respond at port {port}"));
+            }
+        }
+    }
+    if config.is_dynamic(Role::Controller)
+        && let Some(id) = quorum::voter_without(&controllers, &config.controller.listener.name).await?
+    {
+        return Err(format!("the quorum has not stored the port {port} of the controller {id} yet"));
+    }
+    Ok(None)
+}
+
+async fn at_zookeeper(config: &Config) -> Result<Option<String>, String> {
+    for server in config.ensemble.servers.iter().filter(|_| config.security.covers_zookeeper) {
+        let mut only = config.clone();
+        only.ensemble.servers = vec![server.clone()];
+        let session = ZooKeeperSession::of(&only);
+        let read = session.registration(BrokerId(0), CLUSTER_TIMEOUT).await;
+        session.close().await;
+        match read {
+            RegistrationOutcome::NoAccess(reason) => return Ok(Some(reason)),
+            RegistrationOutcome::Unreadable(reason) => return Err(reason),
+            _ if !session.is_logged_in() => {
+                return Ok(Some("this node's bundle has no login for ZooKeeper".to_owned()));
+            }
+            RegistrationOutcome::Absent | RegistrationOutcome::Held { .. } => {}
+        }
+    }
+    Ok(None)
+}
