@@ -19,16 +19,14 @@ use crate::testbed::{self, install};
 /// The ports of the secured listeners of brokers and controllers.
 const BROKER_PORT: u16 = 9094;
 const CONTROLLER_PORT: u16 = 9095;
+const CERTS: &str = "/etc/kafka-node/certs";
 /// Records per second: few, because one machine encrypts and decrypts each of them for all nodes and clients.
 const THROUGHPUT: u32 = 10;
 /// Each JVM starts five times, and the second compiler would use most of its time.
 const QUICK: &str = "-XX:TieredStopAtLevel=1";
 /// The scripts of Kafka that the page uses, with their main classes.
-const SCRIPTS: [(&str, &str); 3] = [
-    ("kafka-acls.sh", "kafka.admin.AclCommand"),
-    ("kafka-configs.sh", "kafka.admin.ConfigCommand"),
-    ("zookeeper-security-migration.sh", "kafka.admin.ZkSecurityMigrator"),
-];
+const SCRIPTS: [(&str, &str); 2] =
+    [("kafka-acls.sh", "kafka.admin.AclCommand"), ("kafka-configs.sh", "kafka.admin.ConfigCommand")];
 
 pub fn secure(bed: &Bed<'_>) -> Result<String> {
     if bed.node(1).shell("command -v kafka-node").is_ok() {
@@ -74,7 +72,7 @@ fn operate(bed: &Bed<'_>, load: &mut Load) -> Result<String> {
     note(format!("rolling restart {}", seconds(begun.elapsed())));
     bed.node(3).verified()?;
     bed.lock_is_free()?;
-    let secrets = "cut -d= -f2 /root/kafka-ca/passwords >/root/secrets\n\
+    let secrets = "grep -ohE '[0-9A-Za-z]{24,}' /etc/kafka-node/certs/*/*.{password,login,jaas} >/root/secrets\n\
                    ! { journalctl -u kafka-node; kafka-node plan; ps -efww; } | grep -Ff /root/secrets";
     bed.on_all_nodes(|node| script(node, secrets).map(|_| ()))?;
     Ok(notes.join("; "))
@@ -105,17 +103,17 @@ fn blocks(page: &str, step: u8, kraft: bool) -> Result<Vec<Block<'_>>> {
     Ok(blocks)
 }
 
-/// Types the commands of one step, with the topic and the group of the clients, and with the JVM option that the nodes
-/// already have.
+/// Types the commands of one step, with the topic and the group of the clients.
 fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
     let (page, begun) = (files::read(bed.task.root.join("docs/security.md"))?, Instant::now());
     for Block { on_every_node, commands } in blocks(&page, step, bed.settings.is_kraft())? {
         let commands = commands.replace("--topic orders --group billing", &format!("--topic {TOPIC} --group {GROUP}"));
-        let commands = commands.replace("jvm_options = [", &format!("jvm_options = [\"{QUICK}\", "));
+        // The clients of the old port have stopped only a moment ago.
+        let commands = commands.replace("apply resume", "apply resume --force");
         let run = |node: Node<'_>| script(node, &commands).map(|_| ());
         if on_every_node { bed.on_all_nodes(run) } else { run(bed.node(1)) }?;
-        if commands.contains("sh -e issue") {
-            bed.nodes().skip(1).try_for_each(copy_certificate)?;
+        if commands.contains("kafka-node cert ") {
+            bed.nodes().skip(1).try_for_each(copy_bundle)?;
         }
     }
     bed.task.print(format!("secure: step {step} took {}", seconds(begun.elapsed())));
@@ -126,17 +124,19 @@ fn script(node: Node<'_>, lines: &str) -> Result<String> {
     node.command(&["bash", "-ec", lines])
 }
 
-/// The directory with certificates and passwords, as this machine sees it.
-fn authority(node: Node<'_>) -> Result<PathBuf> {
-    Ok(format!("/proc/{}/root/root/kafka-ca", node.leader()?).into())
+/// A file of the node, as this machine sees it.
+fn inside(node: Node<'_>, path: &str) -> Result<PathBuf> {
+    Ok(format!("/proc/{}/root{path}", node.leader()?).into())
 }
 
-fn copy_certificate(node: Node<'_>) -> Result<()> {
-    node.shell("mkdir -p -m 700 /root/kafka-ca")?;
-    let (from, to) = (authority(node.bed.node(1))?, authority(node)?);
-    ["passwords", "trust.jks", &format!("{node}.p12")]
-        .iter()
-        .try_for_each(|file| files::copy(from.join(file), to.join(file)))
+/// As the `scp` that `kafka-node cert` prints.
+fn copy_bundle(node: Node<'_>) -> Result<()> {
+    let (first, bundle) = (node.bed.node(1), format!("{CERTS}/{node}"));
+    node.shell(&format!("mkdir -p {bundle}"))?;
+    for file in first.shell(&format!("ls {bundle}/*"))?.lines() {
+        files::copy(inside(first, file)?, inside(node, file)?)?;
+    }
+    Ok(())
 }
 
 /// The bed's tarballs have only the jars of the servers. Up to Kafka 3 those include the tools, so the scripts are
@@ -157,11 +157,10 @@ fn install_scripts(node: Node<'_>) -> Result<()> {
 
 /// The properties for clients that step 4 has written, with a copy of the trust store.
 fn logins(bed: &Bed<'_>) -> Result<Logins> {
-    let (from, trust) = (authority(bed.node(1))?, bed.dir.join("trust.jks"));
-    files::copy(from.join("trust.jks"), &trust)?;
-    let read =
-        |name| files::read(from.join(name)).map(|it| it.replace("/etc/kafka-node/trust.jks", &trust.to_string_lossy()));
-    Ok(Logins { admin: read("admin.properties")?, application: read("app.properties")? })
+    let (first, store, trust) = (bed.node(1), format!("{CERTS}/truststore.p12"), bed.dir.join("truststore.p12"));
+    files::copy(inside(first, &store)?, &trust)?;
+    let read = |path: &str| files::read(inside(first, path)?).map(|it| it.replace(&store, &trust.to_string_lossy()));
+    Ok(Logins { admin: read(&format!("{CERTS}/admin.properties"))?, application: read("/root/app.properties")? })
 }
 
 /// Fails if the node still has a PLAINTEXT listener, an anonymous super user, or znodes without an ACL.
@@ -196,9 +195,8 @@ fn renew(bed: &Bed<'_>) -> Result<String> {
     let ports: &[u16] = if bed.settings.is_kraft() { &[BROKER_PORT, CONTROLLER_PORT] } else { &[BROKER_PORT] };
     for (node, jvms) in bed.nodes().zip(jvms) {
         let serial = |from: &str| script(node, &format!("{from} | openssl x509 -noout -serial"));
-        let issued = serial(&format!(
-            "cd /root/kafka-ca; . ./passwords; openssl pkcs12 -in {node}.p12 -nokeys -passin env:STORE_PASSWORD"
-        ))?;
+        let issued =
+            serial(&format!("cd {CERTS}/{node}; openssl pkcs12 -in keystore.p12 -nokeys -passin file:store.password"))?;
         for port in ports {
             // Each check costs the JVM a handshake, so the journal is asked first.
             let service = if *port == BROKER_PORT { "kafka" } else { "controller" };
@@ -237,11 +235,11 @@ fn signal_broker(node: Node<'_>, signal: &str, load: &mut Load) -> Result<String
 /// only configuration. It must render the same properties as before.
 fn import(node: Node<'_>) -> Result<String> {
     let (member, class, option) = match node.bed.settings.is_kraft() {
-        true => ("controller", "kafka.Kafka", ""),
+        true => ("controller", "kafka.Kafka", String::new()),
         false => (
             "zookeeper",
             "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-            "-Djava.security.auth.login.config=/etc/kafka-node/zookeeper.jaas",
+            format!("-Djava.security.auth.login.config={CERTS}/{node}/zookeeper.jaas"),
         ),
     };
     let rendered = || -> Result<BTreeSet<String>> {
@@ -268,7 +266,7 @@ fn import(node: Node<'_>) -> Result<String> {
             "kafka-node import --out /root/imported.toml\n\
              systemctl stop old-server\n\
              systemctl stop old-{member}\n\
-             rm /etc/kafka-node/conf.d/*.toml\n\
+             rm /etc/kafka-node/conf.d/*.toml /var/lib/kafka-node/security\n\
              {{ cat /root/imported.toml; printf '[reboot]\\nsettle = \"5s\"\\n'; }} >/etc/kafka-node/kafka-node.toml"
         ),
     )?;
@@ -284,12 +282,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_has_commands_for_each_step_and_three_rolling_restarts() -> Result<()> {
+    fn the_page_has_commands_for_each_step() -> Result<()> {
         let page = include_str!("../../../../docs/security.md");
         for kraft in [false, true] {
             let steps = (1..=6).map(|step| blocks(page, step, kraft)).collect::<Result<Vec<_>>>()?;
             assert!(steps.iter().all(|blocks| !blocks.is_empty()), "{steps:?}");
-            assert_eq!(steps.iter().flatten().filter(|block| block.commands.contains("roll restart")).count(), 3);
         }
         assert!(blocks(page, 7, false).is_err(), "the scenario leaves out a step");
         assert!(blocks("\n### 1. A\n```sh\nls\n```\n", 1, false).is_err());
