@@ -176,13 +176,15 @@ async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, 
         return Ok(false);
     }
     let old = old_port::read(config, store).await;
-    if force || !old.is_in_use() && old.unreported.is_empty() {
+    if force || old.is_quiet() {
         return Ok(true);
     }
     let (clients, help) = (old.lines().join("\n"), "to close them anyway: kafka-node apply resume --force");
     Err(fail(
         Exit::TryLater,
-        &format!("nothing was changed: clients may still use the old ports\n{clients}\n  help: {help}"),
+        &format!(
+            "nothing was changed: the old ports were not seen without a client for five minutes\n{clients}\n  help: {help}"
+        ),
     ))
 }
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight, unread_secret};
+use crate::cluster::watch::security_phase;
 use crate::config::{Config, Origin};
 use crate::jvm::former::Record;
 use crate::jvm::next_settings::Occasion;
@@ -57,7 +58,10 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
     config.require_credentials().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
-    chosen_security::record_new_node(&config).map_err(|error| fail(Exit::TryLater, &error))?;
+    if let Some(phase) = security_phase::of_new_node(&config) {
+        chosen_security::choose(&config, phase).map_err(|error| fail(Exit::TryLater, &error))?;
+        config = load(source)?;
+    }
     // JVMs that still run need a supervisor that stops them.
     if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
         print_remark(Priority::Warning, left::HAS_LEFT);

@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::checks::{Finding, Weight, service_user, survey};
+use crate::cluster::watch::security_phase::with_all_ports;
 use crate::config::{self, Config, Source};
-use crate::machine::chosen_security::with_all_ports;
 use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::node_release::chosen_release;
 use crate::machine::programs::SystemPrograms;

@@ -35,6 +35,9 @@ pub(super) fn takeover(config: &Config, args: TakeoverArgs) -> Exit {
     if !as_root() {
         return fail(Exit::No, "run takeover as root, also with --dry-run: sudo kafka-node takeover");
     }
+    if config.security.enabled && !args.back {
+        return fail(Exit::No, "nothing was changed: take over all nodes first, and set [security] enabled afterwards");
+    }
     let facts = match facts(config) {
         Ok(facts) => facts,
         Err(error) => return fail(Exit::No, &error),

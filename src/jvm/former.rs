@@ -73,6 +73,12 @@ impl Record {
         let tag = new.environment.iter().filter(|(name, _)| name == NODE_TAG);
         former.services.iter_mut().for_each(|service| service.environment.extend(tag.clone().cloned()));
         let mut changes = changes(former.service(role)?, new);
+        // The controllers have other ports in the next phase, but they are the same members.
+        if self.texts.files == configured.config.origin.texts().files
+            && self.security() != configured.config.security.phase
+        {
+            changes.retain(|change| *change != Change::Members);
+        }
         let has_other_release = [&former, configured].into_iter().any(|plan| release(plan) != self.release);
         changes.extend(has_other_release.then_some(Change::Release));
         may_go_back(&changes).then_some(former)

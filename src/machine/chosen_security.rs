@@ -1,15 +1,16 @@
 //! The file in `state_dir` with this node's phase on the way to a secured cluster. `config::security` has its meaning.
 //!
-//! Without the file, `[security] enabled` secures a new node at once. A node that has run before stays open until
-//! `kafka-node apply`, because the other nodes and the clients could not reach it.
+//! A new node gets the file at its first start (`cluster::watch::security_phase`). One that has run without it stays open
+//! until `kafka-node apply`, because the other nodes and the clients could not reach it.
 //!
 //! Effects: reads and writes the file; reads the secrets of the bundle.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::PathBuf;
+
+use serde_json::Value;
 
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, ConfigError, load_texts};
@@ -22,16 +23,32 @@ fn file(config: &Config) -> PathBuf {
     config.paths.state_dir.join("security")
 }
 
+/// The phase in the file; if that is lost or damaged, the one in which a JVM was last ready (`jvm::former`).
+fn stored(config: &Config) -> Option<SecurityPhase> {
+    let of_record = |role: Role| {
+        let record = fs::read(config.paths.state_dir.join(format!("{role}.ready"))).ok()?;
+        serde_json::from_value(serde_json::from_slice::<Value>(&record).ok()?.pointer("/texts/security")?.clone()).ok()
+    };
+    let chosen = fs::read_to_string(file(config)).ok().and_then(|text| serde_json::from_value(text.trim().into()).ok());
+    chosen.or_else(|| Role::ALL.into_iter().filter_map(of_record).max())
+}
+
+/// Whether the key is set on a node that has never started a JVM.
+pub fn is_undecided(config: &Config) -> bool {
+    let state_dir = &config.paths.state_dir;
+    // kafka-node 0.1 has left only the file of `jvm::run_file`.
+    let mut traces =
+        Role::ALL.into_iter().map(|role| last_start::file(state_dir, role)).chain([state_dir.join("runs")]);
+    config.security.enabled && !traces.any(|file| file.exists()) && stored(config).is_none()
+}
+
 /// `files` in the phase of this node.
 pub(super) fn apply(mut files: Config) -> Result<Config, ConfigError> {
-    let state_dir = &files.paths.state_dir;
-    // Every supervisor that has started a JVM has left the file of `jvm::run_file`.
-    let has_run = |role: Role| last_start::file(state_dir, role).exists() || state_dir.join("runs").exists();
-    let phase = match fs::read(file(&files)) {
-        Ok(text) => serde_json::from_slice(&text).unwrap_or(files.security.phase),
-        Err(_) if !files.security.enabled => return Ok(files),
-        Err(error) if error.kind() == ErrorKind::NotFound && Role::ALL.into_iter().any(has_run) => SecurityPhase::Open,
-        Err(_) => SecurityPhase::Closed,
+    let phase = match stored(&files) {
+        Some(phase) => phase,
+        None if !files.security.enabled => return Ok(files),
+        None if is_undecided(&files) => SecurityPhase::Closed,
+        None => SecurityPhase::Open,
     };
     files.origin.security = Some(phase);
     if phase == files.security.phase { Ok(files) } else { in_phase(&files, phase) }
@@ -44,24 +61,9 @@ pub fn in_phase(config: &Config, phase: SecurityPhase) -> Result<Config, ConfigE
     load_texts(&texts, &config.origin)
 }
 
-/// The configuration with all ports that this node needs until it is secured.
-pub fn with_all_ports(config: &Config) -> Config {
-    let is_due = config.security.enabled && config.security.phase == SecurityPhase::Open;
-    is_due.then(|| in_phase(config, SecurityPhase::Offered).ok()).flatten().unwrap_or_else(|| config.clone())
-}
-
 /// Stores the phase for the next reload or start. Blocks.
 pub fn choose(config: &Config, phase: SecurityPhase) -> Result<(), String> {
-    let (path, text) = (file(config), serde_json::to_vec(&phase).unwrap_or_default());
-    let is_stored = fs::read(&path).is_ok_and(|stored| stored == text);
-    let written = if is_stored { Ok(()) } else { write_whole(&path, &text, 0o644, Durability::PowerCut) };
-    written.map_err(|error| format!("cannot write {}: {error}", path.display()))
-}
-
-/// Records that a new node is secured. After its first start it would count as one that has run before. Blocks.
-pub fn record_new_node(config: &Config) -> Result<(), String> {
-    match config.security.phase {
-        phase @ SecurityPhase::Closed if !file(config).exists() => choose(config, phase),
-        _ => Ok(()),
-    }
+    let (path, text) = (file(config), format!("{phase}\n"));
+    write_whole(&path, text.as_bytes(), 0o644, Durability::PowerCut)
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }

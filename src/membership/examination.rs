@@ -16,11 +16,11 @@ use crate::checks::{
 };
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::watch::questions::ask_directly;
+use crate::cluster::watch::security_phase::with_all_ports;
 use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
-use crate::machine::chosen_security::with_all_ports;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::installed::successor_runs;
 use crate::machine::node_config::load_in_phase;

@@ -13,6 +13,10 @@ pub use kafka_node_core::membership::old_port::OldPort;
 pub async fn read(config: &Config, store: &Store) -> OldPort {
     let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default();
     let report = |name: &NodeName| online.iter().flatten().find(|it| it.node == *name)?.facts.old_port.as_ref();
-    let nodes: Vec<_> = config.nodes_with(Role::Kafka).map(|node| (&node.name, report(&node.name))).collect();
+    let nodes: Vec<_> = config
+        .nodes_with(Role::Kafka)
+        .filter(|node| !node.leaves)
+        .map(|node| (&node.name, report(&node.name)))
+        .collect();
     OldPort::new(&nodes, unix_seconds())
 }

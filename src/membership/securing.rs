@@ -43,6 +43,15 @@ pub(super) fn examine(report: &mut NodeReport, files: &Config, running: &Running
     // The phase between these two has no setting that both lack.
     let checked = [Offered, Closed].into_iter().filter(|phase| *phase > chosen).try_for_each(|it| rehearse(files, it));
     report.problems.extend(checked.err());
+    report.notes.extend(in_phase(files, Closed).iter().flat_map(|closed| lost_hosts(files, closed)));
+}
+
+/// A note for each listener whose clients may have no way to the secured one.
+fn lost_hosts(now: &Config, closed: &Config) -> Vec<String> {
+    let stays = |host: &str| closed.this_node().listeners.iter().any(|it| it.advertised.host == host);
+    let lost = now.this_node().listeners.iter().filter(|it| !stays(&it.advertised.host));
+    let help = "if its clients need that host, add a listener with SASL_SSL for it";
+    lost.map(|it| format!("the listener {} will be closed, and no other one has its host: {help}", it.name)).collect()
 }
 
 fn has_own_security(config: &Config) -> bool {

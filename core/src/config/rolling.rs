@@ -179,6 +179,14 @@ fn zookeeper(old: &Config, new: &Config, running: &Running) -> Option<String> {
     let is_on = |config: &Config, key| {
         value(&config.zookeeper.properties, key).is_some_and(|text| text.eq_ignore_ascii_case("true"))
     };
+    let rejects = |server: &Config, learner: &Config| match is_on(learner, "quorum.auth.learnerRequireSasl") {
+        true => !is_on(server, "quorum.auth.enableSasl"),
+        false => is_on(server, "quorum.auth.serverRequireSasl"),
+    };
+    if rejects(old, new) || rejects(new, old) {
+        let help = "change only one of quorum.auth.enableSasl, learnerRequireSasl and serverRequireSasl at a time";
+        return Some(format!("the logins between ZooKeeper's servers, because they would reject each other: {help}"));
+    }
     let accept_both = is_on(old, "portUnification") && is_on(new, "portUnification");
     (is_on(old, "sslQuorum") != is_on(new, "sslQuorum") && !accept_both).then(|| {
         "sslQuorum, because a restarted ZooKeeper server could not join the others: first set portUnification = true in \

@@ -4,6 +4,7 @@
 //! A running cluster gets there in [`SecurityPhase`]s, which `kafka-node apply` chooses for each node. Nodes in
 //! neighbouring phases work together.
 
+use std::fmt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,7 @@ const LISTENER: &str = "SASL_SSL";
 const PLACE: &str = "[security] enabled";
 const MAP: &str = "listener.security.protocol.map";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
+const FIPS_OPTION: &str = "-Dzookeeper.fips-mode=";
 const SET_ACL: &str = "zookeeper.set.acl";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,6 +54,23 @@ use SecurityPhase::{Closed, Offered, Open, Used};
 
 impl SecurityPhase {
     pub const ALL: [SecurityPhase; 4] = [Open, Offered, Used, Closed];
+
+    /// The phase of a new node. `ports` says for each other broker whether it has its old and its secured port. The
+    /// node is open only if the cluster is.
+    pub fn beside(ports: &[[bool; 2]]) -> SecurityPhase {
+        match [[true, false], [true, true], [false, true]].map(|kind| ports.contains(&kind)) {
+            [_, _, true] | [false, false, false] => Closed,
+            [false, true, false] => Used,
+            [true, true, false] => Offered,
+            [true, false, false] => Open,
+        }
+    }
+}
+
+impl fmt::Display for SecurityPhase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -101,8 +120,10 @@ pub(super) fn add(
     }
     if security.covers_zookeeper {
         zookeeper(tables);
-    } else if has_zookeeper && value(&tables.kafka.properties, SET_ACL).is_none() {
-        let what = "this key cannot secure an external ZooKeeper, or add logins to your own JAAS file, so every client of ZooKeeper could change the ACLs: let the brokers log in there, and set zookeeper.set.acl in [kafka.properties] (docs/security-reference.md)";
+    } else if has_zookeeper
+        && !value(&tables.kafka.properties, SET_ACL).is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    {
+        let what = "this key cannot secure an external ZooKeeper, or add logins to your own JAAS file, so every client of ZooKeeper could change the ACLs: first let the brokers log in there, set zookeeper.set.acl = true, and protect the existing znodes (docs/security-reference.md)";
         return Err(files.refuse(&[&["security", "enabled"]], what));
     }
     brokers(tables);
@@ -171,6 +192,10 @@ fn controllers(Tables { security, kafka, controller, .. }: &mut Tables) {
 fn zookeeper(Tables { security, kafka, zookeeper, .. }: &mut Tables) {
     let logins = JvmOption { text: format!("{JAAS_OPTION}{}", security.file(ZOOKEEPER_JAAS)), place: PLACE.to_owned() };
     zookeeper.jvm_options.push(logins.clone());
+    // From 3.9 on that mode is the default, and later releases of 3.9 refuse these logins in it (ZOOKEEPER-4889).
+    if !zookeeper.jvm_options.iter().any(|it| it.text.starts_with(FIPS_OPTION)) {
+        zookeeper.jvm_options.push(JvmOption { text: format!("{FIPS_OPTION}false"), place: PLACE.to_owned() });
+    }
     kafka.jvm_options.extend((security.phase >= Used).then_some(logins));
     let of_servers = [
         (Offered, "authProvider.sasl", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),

@@ -62,6 +62,12 @@ impl OldPort {
         self.clients.first().is_some_and(|client| self.at.saturating_sub(client.last_seen) < RECENT)
     }
 
+    /// Whether all nodes have watched for some minutes, and have seen no client in them.
+    pub fn is_quiet(&self) -> bool {
+        let has_watched = self.watched_since.is_some_and(|since| self.at.saturating_sub(since) >= RECENT);
+        has_watched && self.unreported.is_empty() && !self.is_in_use()
+    }
+
     pub fn json(&self) -> serde_json::Value {
         let mut json = serde_json::to_value(self).unwrap_or_default();
         json["in_use"] = self.is_in_use().into();
@@ -143,5 +149,15 @@ mod tests {
     fn what_is_not_known_is_named() {
         let lines = joined(&PortClients { sees_short: false, ..report(0, &[]) }, None, 60).lines();
         assert!(lines[1].starts_with("n2: no report") && lines[2].starts_with("n1: short connections"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_port_is_quiet_only_after_all_nodes_have_watched_it_for_a_while() {
+        let (name, seen) = (NodeName::new("a"), report(1000, &[]));
+        let is_quiet = |second, now| OldPort::new(&[(&name, Some(&seen)), (&name, second)], now).is_quiet();
+        assert_eq!(
+            [is_quiet(Some(&seen), 1010), is_quiet(Some(&seen), 1300), is_quiet(None, 1300)],
+            [false, true, false]
+        );
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Effects: through `Documents`.
 
-use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
 
 use super::{CommandError, Documents, LongWork};
@@ -19,6 +19,10 @@ pub async fn give<W: LongWork>(
     let doc = documents.edit(change).await.map_err(unknown)?;
     let (_, roll) = documents.read_with_roll::<W>().await.map_err(unknown)?;
     let Some(flow) = doc.flow().filter(|flow| flow.roll_in_progress(roll.as_ref()).is_some()) else { return Ok(()) };
+    // The document has not taken the order, so its rolling restart must not either.
+    if order == Order::Abort && flow.state == RollState::Running {
+        return Ok(());
+    }
     let follow = |roll: Option<&RollDoc>| Ok(order.change_roll(flow, roll.ok_or("there is no rolling restart")?, by));
     documents.edit_roll(follow).await.map_err(unknown)
 }

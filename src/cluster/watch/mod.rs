@@ -11,4 +11,5 @@ pub mod next_start;
 pub(crate) mod peer_machine;
 pub mod questions;
 pub mod removed_directories;
+pub mod security_phase;
 pub mod unlisted;

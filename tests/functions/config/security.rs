@@ -5,7 +5,7 @@ use std::fs;
 
 use kafka_node::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
 use kafka_node::config::{Config, Running, Source, StartedWith};
-use kafka_node::machine::chosen_security::{choose, in_phase, record_new_node};
+use kafka_node::machine::chosen_security::{choose, in_phase, is_undecided};
 use kafka_node::machine::node_config::load_in_phase;
 use kafka_node::model::Role;
 use kafka_node::plan::properties::parse;
@@ -83,7 +83,10 @@ fn an_edit_of_the_key_alone_changes_no_node_that_has_run() {
             fs::write(&path, text).expect("written");
             load_in_phase(&Source { path, node: Some("a".to_owned()), host_names: Vec::new() }).expect("valid")
         };
-        record_new_node(&load(first)).expect("written");
+        assert_eq!(is_undecided(&load(first)), first);
+        // A secured node has lost its file, but has the record of a JVM.
+        let record = if first { r#"{"texts":{"security":"closed"}}"# } else { r#"{"texts":{}}"# };
+        fs::write(state_dir.path().join("kafka.ready"), record).expect("written");
         fs::write(state_dir.path().join("runs"), "").expect("written");
         assert_eq!([true, false].map(|enabled| load(enabled).security.phase), [expected; 2]);
         let before = load(true);
@@ -91,4 +94,20 @@ fn an_edit_of_the_key_alone_changes_no_node_that_has_run() {
         assert!(!load(true).origin.has_same_content(&before.origin), "the supervisor has to reload");
         assert_eq!(load(false).origin.config().expect("valid").security.phase, Used, "a child has the same phase");
     }
+}
+
+#[test]
+fn a_jaas_file_of_the_operator_does_not_silently_end_the_logins_of_zookeeper() {
+    let own = "kafka.jvm_options = ['-Djava.security.auth.login.config=/j']\nkafka.properties.zookeeper.set.acl =";
+    let refusal = config(&format!("{own} true"), Closed).check_rolling(&running(config("", Closed)));
+    assert!(refusal.is_err_and(|it| it.contains("would reject each other")));
+    assert!(in_phase(&read("a", &format!("{NODES}{own} false")), Closed).is_err());
+}
+
+#[test]
+fn a_new_node_has_the_old_ports_only_if_no_other_broker_has_closed_them() {
+    let [down, old, both, new] = [[false, false], [true, false], [true, true], [false, true]];
+    let phases =
+        [[down, down], [old, down], [old, both], [both, down], [both, new]].map(|it| SecurityPhase::beside(&it));
+    assert_eq!(phases, [Closed, Open, Offered, Used, Closed]);
 }

@@ -265,6 +265,10 @@ impl ApplyDoc {
                 "the next steps close the old ports: see kafka-node apply status, and resume without --throttle".into(),
             );
         }
+        // A tool may give the order on every node.
+        if order == Order::Abort && change.is_way_back() && *change.flow.current_state(roll) == RollState::Running {
+            return Ok(doc);
+        }
         let back = way_back(&change.flow);
         if order == Order::Abort && !back.is_empty() {
             let aborted = std::mem::replace(&mut change.flow, Workflow::new(back));

@@ -22,14 +22,15 @@ pub(super) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Res
     let reports = known.reports.iter().filter(|report| staying().any(|node| node.name.as_str() == report.node));
     let phases = reports.flat_map(|report| report.security.iter().map(|phase| (*phase, &report.node)));
     let (Some((low, behind)), Some((high, ahead))) = (phases.clone().min(), phases.max()) else { return Ok(()) };
+    let last = known.doc.change.as_ref().map(|change| &change.flow);
     if high == Closed && !config.security.enabled {
         return Err(
             "the cluster is secured, and apply does not open it again: set [security] enabled = true".to_owned()
         );
-    } else if high as u8 > low as u8 + 1 {
+    } else if high as u8 > low as u8 + 1 || (low, high) == (Used, Closed) && !last.is_some_and(is_closing) {
         return Err(format!(
-            "{ahead} and {behind} are secured so differently that they cannot work together: copy the file security \
-             from the state_dir of a working node to the other one (if there is none, delete it), and restart that node"
+            "{ahead} is in the phase \"{high}\" of securing, but {behind} in \"{low}\": on the node that differs from the \
+             others, write their phase into the file security in state_dir, and restart kafka-node"
         ));
     }
     let jvms: Jvms = staying().map(|node| (node.name.to_string(), node.jvms().collect())).collect();
@@ -52,28 +53,36 @@ pub(super) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Res
             &format!("[security] enabled: clients can then log in at port {port}"),
         ));
     }
-    stages.extend((low < Closed).then(proof));
+    stages.extend((high < Closed).then(proof));
     if low < Used {
         stages.extend(step(Used, false, &jvms, "clients of the old ports still have all rights"));
     }
-    if low < Closed {
+    if high < Closed {
         let reason = "apply stops here: kafka-node apply resume continues, and kafka-node apply abort goes back";
         stages.push((Stage::AwaitClients { from: high }, reason.to_owned()));
+    }
+    if low < Closed {
         stages.extend(step(Closed, false, &jvms, "clients then need a login and ACLs; there is no way back"));
     }
     let protect = Stage::Znodes { protects: true };
-    let mut unfinished = known.doc.change.iter().flat_map(|last| last.flow.stages.iter().skip(last.flow.done));
+    let mut unfinished = last.iter().flat_map(|last| last.stages.iter().skip(last.done));
     if znodes && (low < Closed || unfinished.any(|stage| *stage == protect)) {
         stages.push((protect, "Kafka protects only the znodes that it creates from then on".to_owned()));
     }
     Ok(())
 }
 
+/// Whether the operator has agreed that `flow` closes the old ports.
+fn is_closing(flow: &Workflow<Stage>) -> bool {
+    flow.stages.iter().any(|stage| matches!(stage, Stage::Secure { phase: Closed, .. }))
+        && !flow.stages.iter().skip(flow.done).any(|stage| matches!(stage, Stage::AwaitClients { .. }))
+}
+
 /// The stages that undo `flow` if it is aborted now. Empty unless it secures the cluster, and closes no port yet.
 pub(super) fn way_back(flow: &Workflow<Stage>) -> Vec<Stage> {
     let begun = &flow.stages[..flow.stages.len().min(flow.done + 1)];
     let from = flow.stages.iter().skip(flow.done).find_map(|stage| match stage {
-        Stage::AwaitClients { from } if *from < Closed && begun.iter().any(Stage::is_of_securing) => Some(*from),
+        Stage::AwaitClients { from } if begun.iter().any(Stage::is_of_securing) => Some(*from),
         _ => None,
     });
     let jvms =

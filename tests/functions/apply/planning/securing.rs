@@ -1,7 +1,7 @@
 //! The stages that secure a running cluster, with an operator who interrupts them at every point.
 
 use kafka_node::cluster::documents::roll::RollState;
-use kafka_node::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
+use kafka_node::config::security::SecurityPhase::{self, Closed, Open, Used};
 use kafka_node::membership::apply::document::Change;
 use kafka_node::membership::apply::succession::{Succession, succession};
 
@@ -104,7 +104,7 @@ fn neighbouring_phases_meet_and_the_key_is_reached_after_any_two_interruptions()
 #[test]
 fn an_abort_before_the_operator_agrees_goes_back_and_automation_does_not_begin_again() {
     for state in Cluster::default().apply(&case(true)).states().into_iter().take_while(|it| !it.is_agreed) {
-        let end = state.order(Order::Abort).end();
+        let end = state.order(Order::Abort).order(Order::Abort).end();
         assert_eq!(end.nodes, [[Open; 2]; 2]);
         assert!(matches!(succession(&end.doc, None, "f1", None, false), Succession::IfEmpty(_)), "{end:?}");
     }
@@ -119,8 +119,8 @@ fn another_edit_can_be_applied_while_the_clients_move() {
 }
 
 #[test]
-fn nodes_that_cannot_work_together_are_named() {
-    let case = case(true).all(|it| it.security = [Offered; 2]).on("n2", |it| it.security = [Closed; 2]);
+fn a_node_that_has_closed_its_old_port_without_the_operator_is_named() {
+    let case = case(true).all(|it| it.security = [Used; 2]).on("n2", |it| it.security = [Closed; 2]);
     let reasons = plan(&case.config, &case.request, &case.known).expect_err("a refusal");
-    assert!(reasons[0].starts_with("n2 and n1 are secured so differently"), "{reasons:?}");
+    assert!(reasons[0].starts_with("n2 is in the phase \"closed\" of securing, but n1"), "{reasons:?}");
 }

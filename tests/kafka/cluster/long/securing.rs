@@ -6,6 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use kafka_node::cluster::watch::security_phase;
+use kafka_node::config::security::SecurityPhase;
 use serde_json::Value;
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
@@ -69,6 +71,12 @@ fn cut_power_at(bed: &mut Bed, line: &str, load: &Load) {
     bed.start_all();
 }
 
+fn phase_of_new_machine(bed: &Bed) -> Option<SecurityPhase> {
+    let mut config = bed.load(3).expect("valid");
+    config.paths.state_dir.push("empty");
+    security_phase::of_new_node(&config)
+}
+
 /// Secures three running nodes under load. Returns the clients of the secured cluster.
 fn secure(bed: &mut Bed) -> (Load, Strangers) {
     bed.start_all();
@@ -82,6 +90,7 @@ fn secure(bed: &mut Bed) -> (Load, Strangers) {
     run(bed, "apply --yes", true, "kafka-node apply resume");
     bed.until_printed(1, "apply status", "127.0.0.1");
     run(bed, "apply resume", false, "--force");
+    assert_eq!(phase_of_new_machine(bed), Some(SecurityPhase::Used));
 
     let (allowed, denied) = (create_user(bed, "app"), create_user(bed, "stranger"));
     allow(bed, "app");
@@ -89,6 +98,7 @@ fn secure(bed: &mut Bed) -> (Load, Strangers) {
     anonymous.has_lost_nothing();
     run(bed, "apply resume --force", true, "running");
     run(bed, "apply status --watch", true, "the change is done");
+    assert_eq!(phase_of_new_machine(bed), Some(SecurityPhase::Closed));
     let strangers = Strangers::start(bed, denied);
     strangers.are_refused(bed);
     run(bed, "apply --dry-run", true, "nothing to do");

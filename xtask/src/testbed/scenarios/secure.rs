@@ -266,7 +266,7 @@ fn import(node: Node<'_>) -> Result<String> {
             "kafka-node import --out /root/imported.toml\n\
              systemctl stop old-server\n\
              systemctl stop old-{member}\n\
-             rm /etc/kafka-node/conf.d/*.toml /var/lib/kafka-node/security\n\
+             rm /etc/kafka-node/conf.d/*.toml; echo open >/var/lib/kafka-node/security\n\
              {{ cat /root/imported.toml; printf '[reboot]\\nsettle = \"5s\"\\n'; }} >/etc/kafka-node/kafka-node.toml"
         ),
     )?;
