@@ -30,6 +30,7 @@ use crate::model::UpgradeSeen;
 use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
+use crate::upgrade::kraft::logins;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::work::choose::choose;
 
@@ -139,6 +140,9 @@ impl SharedDocuments {
                     let config = &self.plan.config;
                     if let Some(session) = self.session.as_ref().filter(|_| config.uses_zookeeper()) {
                         session.answer_challenges(&config.this_node().name).await;
+                    }
+                    if let Some(session) = self.session.as_ref().filter(|_| config.other_member().is_some()) {
+                        session.keep_credentials_hidden().await;
                     }
                 }
                 Event::SharedState { ask, outcome }
@@ -323,6 +327,11 @@ async fn record_step(
             Err(error) => MarkOutcome::Unread(error.to_string()),
         };
     };
+    if let Some((config, migration)) = release.migration.clone().map(|migration| (config.clone(), migration))
+        && let Ok(Err(reason)) = spawn_blocking(move || logins::check_step(&config, &migration)).await
+    {
+        return MarkOutcome::Refused(reason);
+    }
     let before = chosen_release(config);
     if let Err(error) = choose(config, Some(release)).await {
         return MarkOutcome::Refused(format!("cannot write {}: {error}", chosen_file(config).display()));

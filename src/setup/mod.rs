@@ -247,10 +247,13 @@ impl<'a> Machine<'a> {
             Err(error) => return step(State::Cannot, format!("it cannot be read: {error}")),
         };
         // A drop-in may still describe the cluster with ZooKeeper.
-        let loads = |new: &String| load_as(&Source { path: self.root.at(file), ..source.clone() }, new).is_ok();
+        let loads = |new: &String| {
+            load_as(&Source { path: self.root.at(file), ..source.clone() }, new)
+                .is_ok_and(|config| !config.has_zookeeper_properties())
+        };
         let Some(new) = rewritten(&shown, &text, cluster).filter(loads) else {
             let by_hand = format!(
-                "set [cluster] id = \"{cluster}\", replace the role zookeeper by controller, and remove the properties zookeeper.*, also in the files of conf.d"
+                "set [cluster] id = \"{cluster}\", replace the role zookeeper by controller, remove the properties zookeeper.* and password.encoder.*, and replace an AclAuthorizer by org.apache.kafka.metadata.authorizer.StandardAuthorizer, also in the files of conf.d"
             );
             return step(State::Left, format!("setup cannot rewrite it, so edit it by hand: {by_hand}"));
         };

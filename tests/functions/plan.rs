@@ -11,4 +11,5 @@ mod migration;
 mod node_keys;
 mod running;
 mod secrets;
+mod secured_migration;
 mod snapshots;

@@ -164,6 +164,19 @@ fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
 }
 
 #[test]
+fn a_failed_comparison_before_the_last_way_back_causes_one_election() {
+    let mut upgrade =
+        walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
+    let nodes = [NodeName::new("n1")];
+    let elects = |upgrade: &Upgrade| work(WorkKind::Begin, upgrade).tasks(&nodes).contains(&Task::ChangeController);
+    upgrade.through = true;
+    assert!(!elects(&upgrade));
+    upgrade.report(&nodes[0], Some("a quota differs"), true, "");
+    assert!(elects(&upgrade));
+    assert!(!elects(&Upgrade { rewritten: true, ..upgrade }));
+}
+
+#[test]
 fn a_node_finds_its_release_in_the_documents_at_every_point_of_an_upgrade() {
     let (upgrade, node) = (migration(), NodeName::new("n1"));
     let roll = work(WorkKind::Begin, &upgrade).new_roll(std::slice::from_ref(&node), "");

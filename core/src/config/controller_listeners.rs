@@ -120,13 +120,11 @@ pub(super) fn validate(files: &Files<'_>, config: &Config) -> Result<(), ConfigE
     if controller.second_listener.is_none() && controller.listener.to_string() == "CONTROLLER:PLAINTEXT" {
         return Ok(());
     }
-    let keys = [["controller", "listener"], ["controller", "second_listener"]];
-    if files.line(&["cluster", "id"]).is_empty()
-        && !files.line(&keys[0]).is_empty() | controller.second_listener.is_some()
-    {
-        let what = "this key can only be set in a KRaft cluster, but [cluster] id is not set: remove this key; a migration to KRaft always uses the listener CONTROLLER:PLAINTEXT";
-        return Err(files.refuse(&[&keys[0], &keys[1]], what));
+    // With ZooKeeper the listener is that of a later migration, which reads the files as those of a KRaft cluster.
+    if config.uses_zookeeper() {
+        return Ok(());
     }
+    let keys = [["controller", "listener"], ["controller", "second_listener"]];
     if controller.second_listener.as_ref().is_some_and(|second| second.name == controller.listener.name) {
         let what = "both listeners of the controllers have the same name: rename one of them";
         return Err(files.refuse(&[&keys[1]], what));

@@ -49,6 +49,7 @@ pub use kind::{ClusterKind, Migrating};
 pub use loopback::PLANNED_LOGIN;
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_USER, without_loopback};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
+pub(crate) use migration::AUTHORIZERS;
 pub use migration::rewritten;
 pub use node_keys::node_keys;
 pub use notation::{WindowTimes, window_times};

@@ -18,6 +18,7 @@ use super::controller_listeners::ControllerListener;
 use super::endpoints::{self, Endpoint, Ensemble, Listener, Server};
 use super::kind::ClusterKind;
 use super::loopback::{self, LOGIN_KEY};
+use super::migration::is_for_zookeeper;
 use super::valid::{Config, JvmOption, KafkaClient, Node, Property, value};
 
 /// Prefix for the path of a log directory that cannot be used. Nothing can be created under `/dev/null`, so Kafka
@@ -97,7 +98,7 @@ impl Config {
     }
 
     fn follow_broker(&mut self, broker: &StartedWith) {
-        let (properties, configured) = (broker.properties(), self.this_node().clone());
+        let (mut properties, configured) = (broker.properties(), self.this_node().clone());
         let is_combined = value(&properties, "process.roles").is_some_and(combined::has_both_roles);
         let of_broker = without_controller_listeners(&properties);
         let Some(listeners) = listeners(&of_broker, &configured, &self.kafka.client, self.nodes.len() == 1) else {
@@ -122,7 +123,13 @@ impl Config {
             ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => self.follow_voters(&properties),
         }
         let id = value(&properties, "node.id").or(value(&properties, "broker.id")).and_then(|id| id.parse().ok());
-        (self.kafka.jvm_options, self.kafka.properties) = (broker.options(), properties.clone());
+        if self.uses_zookeeper() && value(&properties, "process.roles").is_some() {
+            // In a migration kafka-node needs the login and the stores for ZooKeeper longer than the broker does.
+            properties.extend(configured.properties.into_iter().filter(|it| is_for_zookeeper(&it.key)));
+        } else {
+            self.kafka.jvm_options = broker.options();
+        }
+        self.kafka.properties.clone_from(&properties);
         let node = &mut self.nodes[self.this];
         node.broker = id.map_or(node.broker, BrokerId);
         (node.roles.kafka, node.listeners, node.properties) = (true, listeners, properties);

@@ -179,7 +179,8 @@ impl Config {
         let node = self.this_node();
         let variables =
             self.kafka.environment.iter().chain(&self.zookeeper.environment).chain(&self.controller.environment);
-        let other_member = self.other_member().into_iter().flat_map(|other| &other.this_node().member_properties);
+        let other_member = self.other_member().map(Config::this_node);
+        let other_member = other_member.into_iter().flat_map(|it| it.member_properties.iter().chain(&it.properties));
         let members = node.member_properties.iter().chain(other_member);
         for property in node.properties.iter().chain(members).chain(variables).chain(&self.secrets.provided) {
             found.pair(&property.key, &property.value);

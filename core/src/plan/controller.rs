@@ -40,7 +40,8 @@ pub(super) fn properties(
         _ => "[[node]] controller_id",
     };
     file.own("node.id", node.controller.to_string(), id_reason);
-    quorum(&mut file, config, if zookeeper.is_some() { protocols(node) } else { "" });
+    let broker = zookeeper.and_then(Config::own_or_first_broker);
+    quorum(&mut file, config, broker.map_or("", protocols));
     listeners(&mut file, config, release);
     if config.controller.has_sasl() {
         file.set_default(
@@ -59,7 +60,7 @@ pub(super) fn properties(
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";
         file.own("zookeeper.connect", zookeeper.zookeeper_connect(), why);
-        let between = node.listeners.iter().find(|listener| listener.between_brokers);
+        let between = broker.and_then(|node| node.listeners.iter().find(|listener| listener.between_brokers));
         let why = "the controllers use this listener to send metadata to brokers that are still in ZooKeeper mode";
         file.own("inter.broker.listener.name", between.map_or("PLAINTEXT", |listener| &listener.name), why);
     }

@@ -7,6 +7,7 @@
 const REPLACED: &[(&str, &str)] = &[
     ("advertised.host.name", "set advertised.listeners"),
     ("advertised.port", "set advertised.listeners"),
+    ("control.plane.listener.name", "remove it, and run kafka-node roll restart: KRaft has no such listener"),
     ("delegation.token.master.key", "rename it to delegation.token.secret.key"),
     ("eligible.leader.replicas.enable", "remove it: the feature eligible.leader.replicas.version replaces it"),
     ("host.name", "set listeners"),

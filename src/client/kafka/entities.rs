@@ -54,7 +54,7 @@ pub fn of_zookeeper(znodes: &BTreeMap<String, String>) -> Entities {
 }
 
 /// ZooKeeper's names of entities are encoded as in a URL.
-fn decoded(name: &str) -> String {
+pub(super) fn decoded(name: &str) -> String {
     let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
     while let [first, tail @ ..] = rest {
         let digits = tail.get(..2).filter(|_| *first == b'%').and_then(|digits| str::from_utf8(digits).ok());

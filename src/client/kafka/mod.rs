@@ -11,6 +11,7 @@ mod census;
 pub(crate) mod compression;
 pub(crate) mod controller;
 pub(crate) mod entities;
+pub(crate) mod grants;
 pub mod hidden;
 pub(crate) mod inter_broker;
 pub mod prober;

@@ -3,6 +3,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod config_znode;
+pub(crate) mod credentials;
 pub mod fence;
 pub mod session;
 pub mod srvr;

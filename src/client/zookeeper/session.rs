@@ -13,6 +13,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -75,8 +76,8 @@ pub struct ZooKeeperSession {
 struct OpenSession {
     client: Client,
     disconnected_since: Option<Instant>,
-    /// The task of [`ZooKeeperSession::accompany`]. It has a copy of the client, so it must end with this struct.
-    companion: JoinSet<()>,
+    /// The tasks of [`ZooKeeperSession::accompany`]. They have copies of the client, so they must end with this struct.
+    companions: BTreeMap<&'static str, JoinSet<()>>,
 }
 
 /// Why a request failed. It may have been executed, unless the error is `NotSent`.
@@ -312,8 +313,8 @@ impl ZooKeeperSession {
     /// Closes the session, which deletes its ephemeral znodes. Waits until a server confirms this, but not longer than
     /// the session would last without a server: after a migration there is none any more.
     pub async fn close(&self) {
-        let Some(OpenSession { client, companion, .. }) = self.client.lock().await.take() else { return };
-        drop(companion);
+        let Some(OpenSession { client, companions, .. }) = self.client.lock().await.take() else { return };
+        drop(companions);
         let mut state = client.state_watcher();
         drop(client);
         // `changed` returns only new states. The session may have expired before, and then there is none.
@@ -321,10 +322,14 @@ impl ZooKeeperSession {
         let _ = timeout(SESSION_TIMEOUT, closed).await;
     }
 
-    /// Runs `task` until the present session ends. Does nothing if there is no session, or if it has a task already.
-    pub(crate) async fn accompany<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Client) -> F) {
-        if let Some(open) = self.client.lock().await.as_mut().filter(|open| open.companion.is_empty()) {
-            open.companion.spawn(task(open.client.clone()));
+    /// Runs `task` until the present session ends. Does nothing without a session, or if it has a task of this `name`.
+    pub(crate) async fn accompany<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &'static str,
+        task: impl FnOnce(Client) -> F,
+    ) {
+        if let Some(open) = self.client.lock().await.as_mut().filter(|open| !open.companions.contains_key(name)) {
+            open.companions.entry(name).or_default().spawn(task(open.client.clone()));
         }
     }
 
@@ -401,7 +406,7 @@ impl ZooKeeperSession {
                     if self.protects() {
                         protect(&client, self.protects_root).await;
                     }
-                    let open = OpenSession { client, disconnected_since: None, companion: JoinSet::new() };
+                    let open = OpenSession { client, disconnected_since: None, companions: BTreeMap::new() };
                     return Ok((session.insert(open).client.clone(), false));
                 }
                 Err(ClientError::NoHosts) => {

@@ -73,7 +73,7 @@ impl ZooKeeperSession {
                 sleep(if refused { REFUSED_PAUSE } else { ANSWER_PAUSE }).await;
             }
         };
-        self.accompany(answer).await;
+        self.accompany("challenges", answer).await;
     }
 }
 

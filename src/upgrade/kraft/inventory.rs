@@ -11,15 +11,18 @@ use zookeeper_client::{Client, Error};
 
 use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
-use crate::client::kafka::entities;
+use crate::client::kafka::entities::{self, Entities};
+use crate::client::kafka::grants::{self, ACL_ROOTS, TOKENS};
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::settings::Settings;
 use crate::client::zookeeper::config_znode::ConfigZnode;
+use crate::client::zookeeper::credentials;
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::client::zookeeper::znode::{AT_ONCE, DELETIONS, TOPICS, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::{Counted, MigrationPhase};
+use crate::model::{Counted, MigrationPhase, Role};
+use crate::upgrade::secured::has_authorizer;
 
 use super::proofs::with_session;
 
@@ -41,8 +44,8 @@ pub(crate) struct TopicZnode {
     pub(crate) is_deleted: bool,
 }
 
-/// Checks, within `limit`, whether the controllers have the same topics and settings as ZooKeeper. Brokers report
-/// quotas and logins, so these can only be compared when the brokers use the controllers.
+/// Checks, within `limit`, whether the controllers have the same topics, settings and ACLs as ZooKeeper has now.
+/// Only brokers report quotas, logins and tokens, so these are compared when the brokers use the controllers.
 ///
 /// # Errors
 /// The differences, with their names.
@@ -50,7 +53,9 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     let deadline = Deadline::after(limit);
     let (topics, znodes) = with_session(config, async |session| {
         let topics = topics(session, deadline.left()).await?;
-        let read = session.ask(deadline.left(), |client| async move { tree(&client, CONFIG).await });
+        let read = session.ask(deadline.left(), |client| async move {
+            tree(&client, &[CONFIG, ACL_ROOTS[0], ACL_ROOTS[1], TOKENS]).await
+        });
         Ok((topics, read.await.map_err(|error| error.to_string())?))
     })
     .await?;
@@ -61,8 +66,8 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     };
     let ours: BTreeMap<String, _> = topics.keys().map(|name| (name.clone(), settings(name))).collect();
     let controllers = config.with_controllers().map(Controller::all).unwrap_or_default();
-    let (address, _) = quorum::leader(&controllers, deadline.left()).await.ok_or("no controller is active")?;
-    let mut controller = BrokerClient::new(address);
+    let leader = quorum::leading(&controllers, deadline.left()).await?;
+    let mut controller = leader.client();
     let (mut absent, mut surplus, mut different) = (Counted::default(), Counted::default(), Counted::default());
     let names: Vec<String> = ours.keys().cloned().collect();
     for batch in names.chunks(BATCH) {
@@ -94,26 +99,71 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
         }
     }
     seen.topics.keys().filter(|name| !topics.contains_key(*name)).for_each(|name| surplus.add(format!("topic {name}")));
+    let (mut ours, mut theirs) = (Entities::new(), Entities::new());
+    if has_authorizer(config) {
+        ours.extend(grants::acls(&znodes)?);
+        // A controller without an authorizer refuses this request.
+        theirs.extend(controller.acls(deadline.left()).await.map_err(|error| error.to_string())?);
+    }
     if config.phase() >= Some(MigrationPhase::Brokers) {
-        let theirs = broker.entities(deadline.left()).await.map_err(|error| error.to_string())?;
-        let ours = entities::of_zookeeper(&znodes);
-        for (name, value) in &ours {
-            match theirs.get(name) {
-                None => absent.add(name),
-                Some(theirs) if !is_same(theirs, value) => different.add(name),
-                Some(_) => {}
-            }
+        ours.extend(entities::of_zookeeper(&znodes));
+        theirs.extend(broker.entities(deadline.left()).await.map_err(|error| error.to_string())?);
+        unseen_tokens(&znodes, &mut broker, deadline).await?.iter().for_each(|name| absent.add(name));
+    }
+    for (name, value) in &ours {
+        match theirs.get(name) {
+            None => absent.add(name),
+            Some(theirs) if !is_same(theirs, value) => different.add(name),
+            Some(_) => {}
         }
-        theirs.keys().filter(|name| !ours.contains_key(*name)).for_each(|name| surplus.add(name));
     }
-    match (absent.is_empty(), surplus.is_empty(), different.is_empty()) {
-        (false, _, _) => Err(format!("the controllers have not copied this metadata from ZooKeeper yet: {absent}")),
-        (_, false, _) => Err(format!("the controllers have not written this metadata to ZooKeeper yet: {surplus}")),
-        (_, _, false) => Err(format!(
-            "ZooKeeper and the controllers have different values for {different}; if this continues, see the log of the active controller"
-        )),
-        (true, true, true) => Ok(()),
+    theirs.keys().filter(|name| !ours.contains_key(*name)).for_each(|name| surplus.add(name));
+    let difference = match (absent.is_empty(), surplus.is_empty(), different.is_empty()) {
+        (false, _, _) => format!("ZooKeeper has metadata that the controllers do not have: {absent}"),
+        (_, false, _) => format!("the controllers have not written this metadata to ZooKeeper yet: {surplus}"),
+        (_, _, false) => format!("ZooKeeper and the controllers have different values for {different}"),
+        (true, true, true) => return Ok(()),
+    };
+    let mut nodes = config.with_controllers().into_iter().flat_map(|it| it.nodes_with(Role::Controller));
+    let node = nodes.find(|node| node.controller == leader.id).map_or("its node", |node| node.name.as_str());
+    Err(format!(
+        "{difference}; if this continues, see the log of the active controller on {node}. A restart of that node overwrites ZooKeeper with the controllers' metadata"
+    ))
+}
+
+/// Checks before a migration, within `limit`, that the controllers can copy the ACLs, and that kafka-node may read what
+/// [`compare`] needs.
+pub(crate) async fn check_comparable(config: &Config, limit: Duration) -> Result<(), String> {
+    let deadline = Deadline::after(limit);
+    let roots = &[credentials::PARENTS[0], ACL_ROOTS[0], ACL_ROOTS[1], TOKENS];
+    let znodes = with_session(config, async |session| {
+        let read = session.ask(limit, |client| async move { tree(&client, roots).await });
+        read.await.map_err(|error| format!("cannot read the users and ACLs in ZooKeeper: {error}"))
+    })
+    .await?;
+    grants::acls(&znodes)?;
+    if grants::tokens(&znodes).is_empty() {
+        return Ok(());
     }
+    let unseen = unseen_tokens(&znodes, &mut connect_to_any(config, deadline, |_| true).await?, deadline).await;
+    unseen.and_then(|unseen| unseen.first().map_or(Ok(()), |name| Err(format!("it does not see the {name}")))).map_err(|why| {
+        format!("kafka-node could not compare the delegation tokens ({why}): let it log in as a super user, with [kafka] client.listener")
+    })
+}
+
+/// The delegation tokens in `znodes` that `broker` does not report.
+async fn unseen_tokens(
+    znodes: &BTreeMap<String, String>,
+    broker: &mut BrokerClient,
+    deadline: Deadline,
+) -> Result<Vec<String>, String> {
+    let stored = grants::tokens(znodes);
+    if stored.is_empty() {
+        return Ok(Vec::new());
+    }
+    let seen = broker.tokens(deadline.left()).await.map_err(|error| error.to_string())?;
+    let unseen = stored.into_iter().filter(|(id, _)| seen.as_ref().is_some_and(|seen| !seen.contains(id)));
+    Ok(unseen.map(|(_, name)| name).collect())
 }
 
 /// Whether two values of a setting are equal. ZooKeeper has what the client sent, but Kafka reports numbers, lists and
@@ -172,15 +222,15 @@ async fn children(
 /// All znodes and their content as JSON, within `limit`.
 pub async fn copy(config: &Config, limit: Duration) -> Result<String, String> {
     let znodes = with_session(config, async |session| {
-        let read = session.ask(limit, |client| async move { tree(&client, "").await });
+        let read = session.ask(limit, |client| async move { tree(&client, &[""]).await });
         read.await.map_err(|error| format!("cannot copy ZooKeeper's data: {error}"))
     });
     serde_json::to_string_pretty(&znodes.await?).map_err(|error| error.to_string())
 }
 
-/// All znodes below `above`. The root is an empty text.
-async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, ZooKeeperError> {
-    let (mut all, mut parents) = (BTreeMap::new(), vec![above.to_owned()]);
+/// All znodes below `roots`. The root is an empty text.
+async fn tree(client: &Client, roots: &[&str]) -> Result<BTreeMap<String, String>, ZooKeeperError> {
+    let (mut all, mut parents) = (BTreeMap::new(), roots.iter().map(|root| (*root).to_owned()).collect::<Vec<_>>());
     while !parents.is_empty() {
         let some = parents.split_off(parents.len().saturating_sub(AT_ONCE));
         let lists: Vec<_> =
@@ -198,8 +248,12 @@ async fn tree(client: &Client, above: &str) -> Result<BTreeMap<String, String>, 
             let pending: Vec<_> = some.iter().map(|path| (client.get_data(path), path)).collect();
             for (znode, path) in pending {
                 let (data, stat) = match znode.await {
-                    // Deleted meanwhile; or it belongs to another application, because Kafka's are readable without a
-                    // login.
+                    Err(Error::NoAuth)
+                        if credentials::PARENTS.iter().chain([&TOKENS]).any(|it| path.starts_with(it)) =>
+                    {
+                        return Err(ZooKeeperError::Failed(format!("kafka-node's login may not read {path}")));
+                    }
+                    // Deleted meanwhile, or it belongs to another application.
                     Err(Error::NoNode | Error::NoAuth) => continue,
                     znode => znode?,
                 };

@@ -3,4 +3,5 @@
 pub(crate) mod copies;
 pub(crate) mod former_attempt;
 pub mod inventory;
+pub mod logins;
 pub mod proofs;

@@ -9,8 +9,8 @@
 //! all topics that they do not know. So [`clear`] deletes both znodes while no controller runs, and only then may a
 //! controller start, on an empty disk (`upgrade::kraft::former_attempt`).
 //!
-//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, and raises
-//! `/controller_epoch`.
+//! Effects: sends requests to brokers, controllers and ZooKeeper; deletes these two znodes, raises
+//! `/controller_epoch`, and corrects the ACLs of znodes with credentials.
 
 use std::time::Duration;
 
@@ -95,15 +95,18 @@ pub async fn check(config: &Config, phase: MigrationPhase, limit: Duration) -> R
             with_session(config, async |session| is_copied(session, deadline.left()).await).await?;
             let controllers = config.with_controllers().ok_or("the configuration has no controllers")?;
             follow(controllers, Role::Kafka, |node| node.broker.0, deadline).await?;
-            inventory::compare(config, deadline.left()).await
+            inventory::compare(config, deadline.left()).await?;
+            are_reached(config, deadline).await
         }
         MigrationPhase::Brokers => use_controllers(config, deadline).await,
         MigrationPhase::Finalized => {
             for controller in config.with_controllers().map(Controller::all).unwrap_or_default() {
-                let mut client = BrokerClient::new(controller.address.clone());
+                let mut client = controller.client();
                 let migrates = client.is_migrating(deadline.left()).await.map_err(|error| error.to_string())?;
                 missing(!migrates, || format!("the controller at {} still writes to ZooKeeper", controller.address))?;
             }
+            // ZooKeeper stops next, and may have stopped already.
+            let _ = with_session(config, async |session| session.hide_credentials(deadline.left()).await).await;
             Ok(())
         }
         MigrationPhase::Done => {
@@ -146,9 +149,7 @@ pub async fn change_controller(config: &Config, limit: Duration) -> Result<Optio
         now.ok_or_else(|| "the controllers have not elected a new active controller yet".to_owned())
     };
     let (address, _) = poll(deadline, ELECTION_PAUSE, elected).await?;
-    Ok(Some(format!(
-        "the controller at {address} was elected, so that it writes all metadata to ZooKeeper again before the way back"
-    )))
+    Ok(Some(format!("the controller at {address} was elected, so that it writes all metadata to ZooKeeper again")))
 }
 
 /// Deletes what the controllers of an attempt have left in ZooKeeper, within `limit`, so that a broker becomes the
@@ -162,7 +163,8 @@ pub async fn clear(config: &Config, limit: Duration) -> Result<(), String> {
             let is_kraft = |data: &[u8]| serde_json::from_slice(data).is_ok_and(|it: ControllerZnode| it.is_kraft());
             delete(session, CONTROLLER, is_kraft, limit).await?;
         }
-        delete(session, MIGRATION, |_| true, limit).await
+        delete(session, MIGRATION, |_| true, limit).await?;
+        session.hide_credentials(limit).await
     })
     .await
 }
@@ -191,6 +193,20 @@ fn brokers(config: &Config) -> impl Iterator<Item = (&Node, BrokerClient)> {
     let connector = Connector::of(config);
     let client = move |node: &Node| Some(connector.client(node.client_listener()?.advertised.to_string()));
     config.nodes_with(Role::Kafka).filter_map(move |node| Some((node, client(node)?)))
+}
+
+/// Whether a controller has logged in to each broker, and the broker to the controller. A broker in ZooKeeper mode
+/// forwards this request to the controller that last sent it metadata (`MetadataCacheControllerNodeProvider`).
+async fn are_reached(config: &Config, deadline: Deadline) -> Result<(), String> {
+    for (node, mut broker) in brokers(config) {
+        broker.reassigning(deadline.left()).await.map_err(|error| {
+            format!(
+                "the active controller has not reached the broker on {} yet ({error}); if this continues, see that controller's log, or run: kafka-node upgrade --back",
+                node.name
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// Whether each broker works without ZooKeeper.

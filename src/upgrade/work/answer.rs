@@ -10,6 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::client::connection::dial::{self, NoConnection};
+use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
@@ -18,12 +19,12 @@ use crate::model::{Migration, MigrationPhase, Release, Role};
 use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
 use crate::report::status::jvms;
+use crate::upgrade::kraft::{inventory, logins};
+use crate::upgrade::secured;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 
 use super::next_release::{ReleaseReport, examine};
 
-/// The JVM options with which a broker can log in to ZooKeeper.
-const LOGINS: [&str; 2] = ["-Djava.security.auth.login.config=", "-Dzookeeper."];
 /// Time limit for a port on another node.
 const PORT: Duration = Duration::from_secs(3);
 
@@ -33,6 +34,9 @@ pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> 
     let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await.map_err(|error| error.to_string())?;
     if check.cluster.is_some() {
         answer.problems.extend(unreachable_controllers(config).await);
+        if answer.problems.is_empty() && secured::is_before_controllers(config) {
+            answer.problems.extend(inventory::check_comparable(config, CLUSTER_TIMEOUT).await.err());
+        }
     }
     Ok(answer)
 }
@@ -54,6 +58,7 @@ fn answer_by_files(planned: &Config, check: &ReleaseCheck) -> CheckAnswer {
 /// This node's answer to the question whether it can run a release.
 fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     let release = |migration| Release { kafka: check.kafka.clone(), protocol: None, migration };
+    let mut quorum = None;
     let report = match &check.cluster {
         // On the way back from a migration, an old release still uses ZooKeeper.
         None => {
@@ -61,20 +66,13 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
             let migration = migration.filter(|migration| migration.phase == MigrationPhase::Done);
             examine(config, config.with_zookeeper().unwrap_or(config), release(migration))
         }
-        Some(cluster) => match config.origin.in_phase(Some((MigrationPhase::Done, cluster.clone()))).config() {
-            Ok(next) => {
+        Some(cluster) => match logins::examine(config, cluster) {
+            Ok((next, access)) => {
+                quorum = access;
                 let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
-                let mut report = examine(config, &next, release(Some(migration)));
-                report.problems.extend(untested(&next));
-                report
+                examine(config, &next, release(Some(migration)))
             }
-            Err(error) => {
-                let problem = format!(
-                    "the configuration of this node would be invalid with KRaft (the migration sets [cluster] id); fix this first: {}",
-                    error.one_line()
-                );
-                ReleaseReport { problems: vec![problem], ..ReleaseReport::default() }
-            }
+            Err(problems) => ReleaseReport { problems, ..ReleaseReport::default() },
         },
     };
     CheckAnswer {
@@ -84,6 +82,7 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
         problems: report.problems,
         remarks: report.remarks,
         files: report.files,
+        quorum,
     }
 }
 
@@ -99,30 +98,6 @@ fn running(config: &Config) -> Release {
     let has_protocol = config.uses_zookeeper() && config.this_node().roles.kafka;
     let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| InterBroker::read(&kafka)));
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
-}
-
-/// Settings with which the migration has not been tested. `after` is the configuration after the migration, which has
-/// no ZooKeeper any more.
-fn untested(after: &Config) -> Vec<String> {
-    let node = after.this_node();
-    // The controllers have neither the broker's login for ZooKeeper nor its certificates. `[kafka.properties]` for
-    // ZooKeeper are refused before.
-    let login = after.kafka.jvm_options.iter().find(|option| LOGINS.iter().any(|of| option.text.starts_with(of)));
-    let login = login.map(|it| {
-        format!("{}: the JVM option on this line can make the broker authenticate to ZooKeeper, and kafka-node cannot migrate such a cluster to KRaft yet; remove the option if the broker does not need it, or stay on Kafka 3.9 or older", it.place)
-    });
-    let authorizer = node.properties.iter().find(|property| property.key == "authorizer.class.name");
-    let authorizer = authorizer.map(|property| {
-        format!("{}: the brokers have an authorizer, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older", property.place)
-    });
-    let secure = node.listeners.iter().find(|listener| listener.between_brokers && listener.protocol != "PLAINTEXT");
-    let secure = secure.map(|listener| {
-        let (name, protocol) = (&listener.name, &listener.protocol);
-        format!(
-            "listener {name}: the brokers use {protocol} between each other, and kafka-node cannot migrate such a cluster to KRaft yet; stay on Kafka 3.9 or older"
-        )
-    });
-    authorizer.into_iter().chain(secure).chain(login).collect()
 }
 
 /// The other nodes whose port for controllers cannot be reached from here. No process listens there yet, so a refused

@@ -14,6 +14,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Version;
 use crate::upgrade::kraft::proofs;
+use crate::upgrade::secured;
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::stages::order::stopping_node;
@@ -170,6 +171,17 @@ impl<O: Operator> Command<'_, O> {
                  help: unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka kafka_2.13-3.9.1.tgz",
             )
         })?;
+        if secured::is_before_controllers(config) && secured::is_secured(config) {
+            let online = self.store.presences(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
+            if let Some(old) = online.iter().flatten().find(|it| Version::of(&it.seen.version) < Version::new(&[0, 4]))
+            {
+                let (node, version) = (&old.node, &old.seen.version);
+                let reason = format!(
+                    "{node} runs kafka-node {version}, which cannot migrate a secured cluster: first update its package"
+                );
+                return Err(refuse(&reason).into());
+            }
+        }
         let cluster = match config.with_controllers().and_then(Config::cluster_id) {
             Some(cluster) => cluster.to_owned(),
             None => proofs::cluster_id(config, REQUEST_TIMEOUT).await.map_err(CommandError::Unavailable)?,

@@ -12,7 +12,7 @@ use kafka_node::plan::{HostFacts, KafkaInstall, make};
 
 use crate::builder::{THREE_NODES, facts};
 
-const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
+pub const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
 fn in_phase(text: &str, phase: MigrationPhase) -> Config {
     let files = [("kafka-node.toml".to_owned(), text)];
@@ -21,7 +21,7 @@ fn in_phase(text: &str, phase: MigrationPhase) -> Config {
     Config::in_migration(phase, with, without)
 }
 
-fn facts_in(phase: MigrationPhase) -> HostFacts {
+pub fn facts_in(phase: MigrationPhase) -> HostFacts {
     let kafka = if phase == MigrationPhase::Done { "4.4.0" } else { "3.9.1" }.to_owned();
     let protocol = (phase <= MigrationPhase::Copying).then(|| "3.9".to_owned());
     let migration = Some(Migration { phase, cluster: CLUSTER.to_owned(), bridge: None });

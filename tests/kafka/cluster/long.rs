@@ -12,6 +12,7 @@ mod loopback;
 mod migration;
 mod refused;
 mod secured;
+mod secured_migration;
 mod securing;
 mod takeover;
 mod upgrade;

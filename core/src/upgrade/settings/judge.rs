@@ -11,8 +11,8 @@ use super::stored::{AFTER, BEFORE, DIFFERENCE, DROPPED, MIN_INSYNC, SEGMENT_BYTE
 
 /// After 4.0.0 a broker does not start if any topic has smaller segments (KAFKA-19080).
 const SMALLEST_SEGMENT: i64 = 1024 * 1024;
-/// How the names of the dynamic settings of the type password end. ZooKeeper has them encrypted, and controllers copy
-/// them in that form.
+/// How the names of the dynamic settings of the type password end. ZooKeeper has them encrypted, but the metadata log
+/// of every node would have them in clear text.
 const PASSWORDS: [&str; 5] = [
     "password",
     "sasl.jaas.config",

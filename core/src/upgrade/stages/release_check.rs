@@ -1,6 +1,8 @@
 //! The request to all nodes to check whether they can run a release of Kafka, and their answers. Both are stored with
 //! the plan of an upgrade (`document`).
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::model::Release;
@@ -31,6 +33,20 @@ pub struct CheckAnswer {
     pub remarks: Vec<String>,
     /// Number and size of the release's jars. They are the same on every node, unless a copy is incomplete.
     pub files: String,
+    /// For a migration whose controllers have TLS or SASL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<QuorumAccess>,
+}
+
+/// How the JVMs of a node will connect to the controllers, and whom its controller will admit. It has no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumAccess {
+    /// Name, protocol and port.
+    pub listener: String,
+    /// The principals of its broker and controller; empty without an authorizer.
+    pub principals: BTreeSet<String>,
+    /// `None` without a controller.
+    pub super_users: Option<BTreeSet<String>>,
 }
 
 impl CheckAnswer {

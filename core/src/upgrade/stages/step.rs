@@ -60,7 +60,7 @@ pub enum Proof {
     Phase(MigrationPhase),
     /// No controller runs. One of an earlier attempt would bring its old metadata into the new quorum.
     NoController,
-    /// ZooKeeper and the controllers have the same topics and settings.
+    /// ZooKeeper and the controllers have the same topics, settings, ACLs, users and tokens.
     SameMetadata,
     /// ZooKeeper has every change that the controllers have decided.
     Written,
@@ -83,7 +83,7 @@ pub enum Change {
     Entered,
     /// There is no way back to ZooKeeper from now on. Fails unless the upgrade is running.
     LeavesZooKeeper,
-    /// The active controller has changed before the way back.
+    /// The active controller has changed, so that ZooKeeper gets all metadata again.
     Rewritten,
     /// The stage is complete.
     Complete,

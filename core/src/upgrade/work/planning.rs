@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits, too_old_for};
+use crate::upgrade::secured;
 use crate::upgrade::settings::judge;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -220,6 +221,7 @@ fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unpl
     let need_bridge = answers.iter().filter(|answer| answer.runs.phase() < Some(MigrationPhase::Done));
     refuse(bridge, obstacles(&need_bridge.cloned().collect::<Vec<_>>()))?;
     refuse(to, obstacles(known.answers(to, Some(cluster))?))?;
+    refuse(to, secured::disagreements(known.answers(to, Some(cluster))?))?;
     let notes = known.judge_settings(to)?;
     let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
     let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds);
