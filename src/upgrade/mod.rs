@@ -8,4 +8,4 @@ pub mod kraft;
 pub mod settings;
 pub mod work;
 
-pub use kafka_node_core::upgrade::{secured, stages};
+pub use kafka_node_core::upgrade::stages;

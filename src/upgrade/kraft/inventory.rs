@@ -22,7 +22,7 @@ use crate::client::zookeeper::znode::{AT_ONCE, DELETIONS, TOPICS, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{Counted, MigrationPhase, Role};
-use crate::upgrade::secured::has_authorizer;
+use crate::upgrade::kraft::secured::has_authorizer;
 
 use super::proofs::with_session;
 

@@ -1,7 +1,7 @@
 //! Checks before a migration that this node's controller will be admitted by ZooKeeper and the brokers, and will admit
 //! the nodes, but nobody whom the cluster refuses today.
 //!
-//! Effects: through `security` and `machine`, which read the configuration, JAAS files, key stores and facts of the host.
+//! Effects: through `security` and `machine`, which read the configuration, JAAS files, key stores and the host.
 
 use crate::cluster::watch::next_start::controller_store_problem;
 use crate::config::{Config, pairs, why_unread};
@@ -14,7 +14,7 @@ use crate::security::file::read_file;
 use crate::security::jaas::JaasFile;
 use crate::security::principal::{JvmSettings, Peers};
 use crate::security::providers::resolved;
-use crate::upgrade::secured;
+use crate::upgrade::kraft::secured;
 use crate::upgrade::stages::release_check::QuorumAccess;
 
 /// The configuration after the migration, and what the other nodes must agree with; or what the operator must change.
@@ -26,8 +26,15 @@ pub(crate) fn check_step(running: &Config, enter: &Migration) -> Result<(), Stri
         return Ok(());
     }
     let config = load_in_phase(&running.origin.source()).map_err(|error| error.one_line().to_owned())?;
-    let (_, access) = examine(&config, &enter.cluster).map_err(|problems| problems.join("; "))?;
-    access.and_then(|access| access.denies(&access.principals)).map_or(Ok(()), Err)
+    let (after, access) = examine(&config, &enter.cluster).map_err(|problems| problems.join("; "))?;
+    let Some(mut access) = access else { return Ok(()) };
+    if enter.phase == MigrationPhase::Copying {
+        // The broker does not restart in this step, so it keeps the login that it was started with.
+        let broker = JvmSettings::new(&pairs(&running.this_node().properties), JaasFile::of(running, Role::Kafka));
+        let server = JvmSettings::new(&pairs(&after.this_node().member_properties), None);
+        access.principals.extend(broker.principal(Peers::Controllers, &server));
+    }
+    access.denies(&access.principals).map_or(Ok(()), Err)
 }
 
 /// Blocks.

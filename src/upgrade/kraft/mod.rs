@@ -5,3 +5,5 @@ pub(crate) mod former_attempt;
 pub mod inventory;
 pub mod logins;
 pub mod proofs;
+
+pub use kafka_node_core::upgrade::kraft::secured;

@@ -19,8 +19,7 @@ use crate::model::{Migration, MigrationPhase, Release, Role};
 use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
 use crate::report::status::jvms;
-use crate::upgrade::kraft::{inventory, logins};
-use crate::upgrade::secured;
+use crate::upgrade::kraft::{inventory, logins, secured};
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 
 use super::next_release::{ReleaseReport, examine};
@@ -33,7 +32,9 @@ pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> 
     let (own, asked) = (planned.clone(), check.clone());
     let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await.map_err(|error| error.to_string())?;
     if check.cluster.is_some() {
-        answer.problems.extend(unreachable_controllers(config).await);
+        // The port of the controllers may be new in the files.
+        let files = load_in_phase(&planned.origin.source());
+        answer.problems.extend(unreachable_controllers(files.as_ref().unwrap_or(config)).await);
         if answer.problems.is_empty() && secured::is_before_controllers(config) {
             answer.problems.extend(inventory::check_comparable(config, CLUSTER_TIMEOUT).await.err());
         }

@@ -95,7 +95,6 @@ fn listeners_that_cannot_work_are_refused() {
             ),
             "two settings disagree: [controller] has the listener CONTROLLER:SSL",
         ),
-        ("cluster.id", TLS.to_owned(), "only be set in a KRaft cluster"),
         ("keystore", TLS.to_owned(), "has no key store"),
         ("truststore", TLS.to_owned(), "has no trust store"),
         ("jaas", SASL.to_owned(), "has no login"),

@@ -8,7 +8,7 @@ use kafka_node::model::Role;
 use kafka_node::plan::make;
 use kafka_node::plan::properties::parse;
 use kafka_node::upgrade::kraft::logins::examine_with;
-use kafka_node::upgrade::secured::disagreements;
+use kafka_node::upgrade::kraft::secured::disagreements;
 use kafka_node::upgrade::stages::release_check::CheckAnswer;
 
 use super::migration::{CLUSTER, facts_in};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::cluster::documents::roll::RollDoc;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits, too_old_for};
-use crate::upgrade::secured;
+use crate::upgrade::kraft::secured;
 use crate::upgrade::settings::judge;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};

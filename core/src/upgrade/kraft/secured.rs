@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::config::{AUTHORIZERS, Config, Listener, MECHANISMS, Property};
 use crate::model::MigrationPhase;
-
-use super::stages::release_check::{CheckAnswer, QuorumAccess};
+use crate::upgrade::stages::release_check::{CheckAnswer, QuorumAccess};
 
 const AUTHORIZER: &str = "authorizer.class.name";
 /// Controllers judge the requests that brokers forward by their own values of these properties.

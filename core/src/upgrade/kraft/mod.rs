@@ -1,0 +1,3 @@
+//! What is special about the migration from ZooKeeper to KRaft.
+
+pub mod secured;
