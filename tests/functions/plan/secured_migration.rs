@@ -8,7 +8,7 @@ use kafka_node::model::Role;
 use kafka_node::plan::make;
 use kafka_node::plan::properties::parse;
 use kafka_node::upgrade::kraft::logins::examine_with;
-use kafka_node::upgrade::kraft::secured::disagreements;
+use kafka_node::upgrade::kraft::secured::{disagreements, openings, unsupported};
 use kafka_node::upgrade::stages::release_check::CheckAnswer;
 
 use super::migration::{CLUSTER, facts_in};
@@ -161,4 +161,18 @@ fn logins_of_clients_alone_need_a_login_at_the_controllers() {
     assert_eq!(refusal(open, ["", ""]), "");
     let clients = "kafka.properties.listeners = 'PLAINTEXT://{address}:9092,SASL_PLAINTEXT://{address}:9095'";
     assert!(refusal(open, [clients; 2]).contains("without authentication"));
+}
+
+#[test]
+fn a_cluster_that_one_key_has_secured_needs_no_other_setting() {
+    let with = read("node = [{ name = 'a', id = 1 }]", "security.enabled = true", "a");
+    let [copying, done] =
+        [Copying, Done].map(|it| with.origin.in_phase(Some((it, CLUSTER.to_owned()))).config().expect("valid"));
+    assert_eq!([unsupported(&with), openings(&with, &done)].concat().join("\n"), "");
+    assert!(!done.has_zookeeper_properties());
+    let controllers = copying.with_controllers().expect("controllers");
+    for key in ["zookeeper.set.acl", "listener.name.sasl_ssl.plain.sasl.jaas.config"] {
+        assert!(controllers.this_node().member_properties.iter().any(|it| it.key == key), "{key}");
+    }
+    assert!(controllers.controller.jvm_options[0].text.ends_with("zookeeper.jaas"));
 }
