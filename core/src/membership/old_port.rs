@@ -34,8 +34,9 @@ impl OldPort {
     /// `nodes` has each node with a broker, and its report.
     pub fn new(nodes: &[(&NodeName, Option<&PortClients>)], now: u64) -> OldPort {
         let reports = || nodes.iter().filter_map(|(_, report)| *report);
-        let named =
-            |is: fn(Option<&PortClients>) -> bool| nodes.iter().filter(|it| is(it.1)).map(|it| it.0.clone()).collect();
+        let named = |is: &dyn Fn(Option<&PortClients>) -> bool| {
+            nodes.iter().filter(|it| is(it.1)).map(|it| it.0.clone()).collect()
+        };
         let watched_since = reports().map(|report| report.since).max();
         // A node whose clock is ahead must not hide what the others see.
         let counts =
@@ -52,8 +53,11 @@ impl OldPort {
             watched_since,
             clients,
             truncated: reports().any(|it| it.clients.len() >= PortClients::MOST && it.clients.iter().all(counts)),
-            unreported: named(|report| report.is_none()),
-            short_connections_unseen: named(|report| report.is_some_and(|it| !it.sees_short)),
+            unreported: named(&|report| report.is_none()),
+            // A broker that has just started may not have logged a connection yet.
+            short_connections_unseen: named(&|report| {
+                report.is_some_and(|it| !it.sees_short && now >= it.since.saturating_add(60))
+            }),
         }
     }
 
