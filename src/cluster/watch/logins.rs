@@ -78,7 +78,9 @@ fn of_jvm(config: &Config, role: Role, Found { problems, keytabs }: &mut Found) 
     for (name, _) in listeners.into_iter().filter(|(_, protocol)| protocol.starts_with("SASL_")) {
         let settings = Settings { properties: &properties, listener: Some(name), jaas_file: None };
         let Ok(mechanisms) = settings.get("sasl.enabled.mechanisms") else { continue };
-        for mechanism in mechanisms.unwrap_or("GSSAPI").split(',').map(str::trim).filter(|it| !it.is_empty()) {
+        // `plan::controller` renders another default than that of Kafka.
+        let default = if role == Role::Controller { "PLAIN" } else { "GSSAPI" };
+        for mechanism in mechanisms.unwrap_or(default).split(',').map(str::trim).filter(|it| !it.is_empty()) {
             let key = format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
             match settings.get(&key) {
                 Ok(None) => needed.push(settings.jaas_sections()),
