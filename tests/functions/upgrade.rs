@@ -164,16 +164,14 @@ fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
 }
 
 #[test]
-fn a_failed_comparison_before_the_last_way_back_causes_one_election() {
+fn a_failed_comparison_before_the_last_way_back_is_repeated_without_an_election() {
     let mut upgrade =
         walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
     let nodes = [NodeName::new("n1")];
-    let elects = |upgrade: &Upgrade| work(WorkKind::Begin, upgrade).tasks(&nodes).contains(&Task::ChangeController);
     upgrade.through = true;
-    assert!(!elects(&upgrade));
-    upgrade.report(&nodes[0], Some("a quota differs"), true, "");
-    assert!(elects(&upgrade));
-    assert!(!elects(&Upgrade { rewritten: true, ..upgrade }));
+    upgrade.report(&nodes[0], Some("only ZooKeeper has an ACL"), true, "");
+    let tasks = work(WorkKind::Begin, &upgrade).tasks(&nodes);
+    assert!(tasks.contains(&Task::Prove(Proof::SameMetadata)) && !tasks.contains(&Task::ChangeController));
 }
 
 #[test]

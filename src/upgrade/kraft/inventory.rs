@@ -127,7 +127,7 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     let mut nodes = config.with_controllers().into_iter().flat_map(|it| it.nodes_with(Role::Controller));
     let node = nodes.find(|node| node.controller == leader.id).map_or("its node", |node| node.name.as_str());
     Err(format!(
-        "{difference}; if this continues, see the log of the active controller on {node}. A restart of that node overwrites ZooKeeper with the controllers' metadata"
+        "{difference}; if this continues, see the log of the active controller on {node}. A restart of that node overwrites ZooKeeper with the controllers' metadata, so first repeat through a broker each change that only ZooKeeper has and that must stay"
     ))
 }
 

@@ -45,7 +45,8 @@ pub enum Task {
     ClearZnodes,
     /// Saves a copy of ZooKeeper's data, if there is a ZooKeeper.
     KeepCopy,
-    /// Makes another controller the active one, which then writes all metadata to ZooKeeper again.
+    /// Makes another controller the active one, which then writes all metadata to ZooKeeper again. That deletes
+    /// what only ZooKeeper has, so it is no remedy for a failed [`Proof::SameMetadata`].
     ChangeController,
     /// Creates the topic for the shared documents.
     MakeTopic,

@@ -7,7 +7,6 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::model::{NodeName, Release, WorkKind};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use crate::upgrade::stages::stage::Stage;
 use crate::upgrade::stages::step::{Change, Proof, Task};
 
 /// The work of one node on one stage, decided from the documents as the node has read them.
@@ -38,7 +37,7 @@ impl Work {
             WorkKind::Begin if self.upgrade.waits_for_operator(self.roll.as_ref()) => {
                 vec![Task::Prove(Proof::Written)]
             }
-            WorkKind::Begin if self.upgrade.must_rewrite() || self.may_lack_write() => {
+            WorkKind::Begin if self.upgrade.must_rewrite() => {
                 vec![Task::ChangeController, Task::Record(Change::Rewritten)]
             }
             WorkKind::Begin if self.upgrade.steps(nodes).is_empty() => {
@@ -59,16 +58,6 @@ impl Work {
                 entered.map(|progress| tasks(progress.runs)).unwrap_or_default()
             }
         }
-    }
-
-    /// The comparison before the step without a way back may have failed because ZooKeeper lacks a change: Kafka 3.9.1
-    /// does not write the deletion of a client's last quota. One election repairs that.
-    fn may_lack_write(&self) -> bool {
-        let Upgrade { flow, rewritten, leaves_zookeeper, .. } = &self.upgrade;
-        flow.stages.get(flow.done) == Some(&Stage::Documents)
-            && flow.obstacle.is_some()
-            && !rewritten
-            && !leaves_zookeeper
     }
 
     /// The document after `change`. It stays as it is if another node has completed the stage. `at` is the present
