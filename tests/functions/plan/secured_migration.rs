@@ -65,6 +65,14 @@ fn refusal(text: &str, more: [&str; 2]) -> String {
     disagreements(&answers).join("\n")
 }
 
+/// The openings of controllers that require client certificates.
+fn openings_with_certificates(more: &str) -> String {
+    let text = SECURED.replace("VOTE:SASL_PLAINTEXT", "VOTE:SSL")
+        + "ssl = { keystore.location = '/k', truststore.location = '/t', client.auth = 'required' }";
+    let with = read(&text, more, "a");
+    openings(&with, &with.origin.in_phase(Some((Done, CLUSTER.to_owned()))).config().expect("valid")).join("\n")
+}
+
 #[test]
 fn a_broker_changes_its_authorizer_when_it_leaves_zookeeper() {
     for phase in [Enabled, Copying, Brokers, Finalized, Done] {
@@ -131,8 +139,8 @@ fn what_would_open_the_cluster_or_stop_its_brokers_is_refused() {
                  kafka.properties.super.users = 'User:voter;User:b'";
     for (more, words) in [
         ("controller.listener = 'CONTROLLER:PLAINTEXT'", "[controller] listener = \"CONTROLLER:SASL_PLAINTEXT\""),
-        ("controller.second_listener = 'OLD:PLAINTEXT'", "without authentication on OLD"),
-        (&format!("controller.listener = 'VOTE:SSL'\n{stores}"), "without authentication on VOTE"),
+        ("controller.second_listener = 'OLD:PLAINTEXT'", "authentication of the nodes on OLD"),
+        (&format!("controller.listener = 'VOTE:SSL'\n{stores}"), "authentication of the nodes on VOTE"),
         (&format!("kafka.properties.listener.security.protocol.map = 'IN:SASL_SSL'\n{stores}"), "without TLS"),
         ("controller.port = 9099", "b: does not report the controllers' listener"),
         ("kafka.properties.super.users = 'User:broker'", "add User:voter to super.users"),
@@ -175,4 +183,14 @@ fn a_cluster_that_one_key_has_secured_needs_no_other_setting() {
         assert!(controllers.this_node().member_properties.iter().any(|it| it.key == key), "{key}");
     }
     assert!(controllers.controller.jvm_options[0].text.ends_with("zookeeper.jaas"));
+}
+
+#[test]
+fn the_certificate_of_a_client_does_not_open_the_controllers() {
+    assert_eq!(openings_with_certificates(""), "");
+    for open in ["authorizer.class.name = ''", "allow.everyone.if.no.acl.found = true"] {
+        let open = format!("[kafka.properties]\n{open}\n");
+        assert!(openings_with_certificates(&open).contains("CONTROLLER:SASL_SSL"), "{open}");
+        assert_eq!(openings_with_certificates(&(open + "listener.name.vote.ssl.truststore.location = '/nodes'")), "");
+    }
 }

@@ -76,12 +76,13 @@ pub fn openings(with: &Config, without: &Config) -> Vec<String> {
     }
     let (own, of_broker) = (&node.member_properties, of_broker(without));
     for (listener, _) in without.controller.listeners() {
-        let lacks_login = needs_login(with)
-            && !listener.has_sasl()
-            && !(listener.has_tls() && client_auth(own, &listener.name) == "required");
+        let knows_nodes = listener.has_tls()
+            && client_auth(own, &listener.name) == "required"
+            && !admits_clients(with, own, &listener.name);
+        let lacks_login = needs_login(with) && !listener.has_sasl() && !knows_nodes;
         if lacks_login || needs_tls(with) && !listener.has_tls() {
             let has_tls = needs_tls(with) || listener.has_tls() || value(of_broker, "ssl.keystore.location").is_some();
-            let lacks = if lacks_login { "authentication" } else { "TLS" };
+            let lacks = if lacks_login { "authentication of the nodes" } else { "TLS" };
             let protocol = if has_tls { "SASL_SSL" } else { "SASL_PLAINTEXT" };
             return vec![
                 format!(
@@ -152,9 +153,22 @@ fn needs_tls(config: &Config) -> bool {
         || is_on(config, "zookeeper.ssl.client.enable")
 }
 
+/// Whether a certificate that the broker trusts is enough to fetch the metadata from a `listener` of the controller.
+fn admits_clients(config: &Config, of_controller: &[Property], listener: &str) -> bool {
+    let keys = ["ssl.truststore.location", "ssl.truststore.certificates"];
+    let trusts_same =
+        |it: &Listener| keys.iter().all(|key| on(of_broker(config), &it.name, key) == on(of_controller, listener, key));
+    (!has_authorizer(config) || is_on(config, "allow.everyone.if.no.acl.found"))
+        && config.own_or_first_broker().is_some_and(|broker| broker.listeners.iter().any(trusts_same))
+}
+
 fn client_auth(properties: &[Property], listener: &str) -> String {
-    let own = value(properties, &format!("listener.name.{}.ssl.client.auth", listener.to_ascii_lowercase()));
-    own.or(value(properties, "ssl.client.auth")).unwrap_or("none").to_ascii_lowercase()
+    on(properties, listener, "ssl.client.auth").unwrap_or("none").to_ascii_lowercase()
+}
+
+/// The listener's own value, or else the general one.
+fn on<'a>(properties: &'a [Property], listener: &str, key: &str) -> Option<&'a str> {
+    value(properties, &format!("listener.name.{}.{key}", listener.to_ascii_lowercase())).or(value(properties, key))
 }
 
 fn of_broker(config: &Config) -> &[Property] {
