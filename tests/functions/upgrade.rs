@@ -160,7 +160,20 @@ fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
     let (doc, node) = (UpgradeDoc { check: None, upgrade: Some(waits.clone()) }, NodeName::new("n1"));
     let task = doc.seen_by(&node, None).and_then(|seen| seen.task).expect("a task");
     assert!(task.only_watches() && task.after_seconds > 0, "{task:?}");
-    assert_eq!(work(task.work, &waits).tasks(&[node]), [Task::Prove(Proof::Written)]);
+    assert_eq!(work(task.work, &waits).tasks(&[node]), [Proof::Storable, Proof::Written].map(Task::Prove));
+}
+
+#[test]
+fn acls_with_a_slash_are_looked_for_before_brokers_change_their_mode_and_before_an_election() {
+    let mut upgrade =
+        walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
+    for phase in [MigrationPhase::Brokers, MigrationPhase::Copying, MigrationPhase::Withdrawn] {
+        let (mut release, next) = (upgrade.nodes[0].runs.clone(), upgrade.done);
+        release.migration.as_mut().expect("a migration").phase = phase;
+        upgrade.flow.stages[next] = Stage::Migration(release);
+        let tasks = work(WorkKind::Begin, &upgrade).tasks(&[NodeName::new("n1")]);
+        assert_eq!(tasks[0], Task::Prove(Proof::Storable), "{phase}");
+    }
 }
 
 #[test]

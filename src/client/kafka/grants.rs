@@ -28,11 +28,18 @@ const PERMISSIONS: &str = "unknown any deny allow";
 const OPERATIONS: &str = "unknown any all read write create delete alter describe clusteraction describeconfigs \
                           alterconfigs idempotentwrite createtokens describetokens";
 
-/// An ACL has no value: all of it is in its name. ZooKeeper cannot store a resource with a slash in its name.
-fn acl(words: [&str; 4], resource: &str, principal: &str, host: &str) -> Option<(String, String)> {
+/// An ACL has no value: all of it is in its name. `Err` if ZooKeeper cannot store it, because its resource has a slash.
+pub type Acl = Result<(String, String), String>;
+
+fn acl(words: [&str; 4], resource: &str, principal: &str, host: &str) -> Acl {
     let [permission, operation, pattern, kind] = words.map(|word| word.to_ascii_lowercase().replace('_', ""));
     let name = format!("ACL {permission} {operation} on {pattern} {kind} {resource} for {principal} from {host}");
-    (!resource.contains('/')).then(|| (name, String::new()))
+    if resource.contains('/') {
+        return Err(format!(
+            "ZooKeeper cannot store a name with a slash, so the next active controller would stop writing to it: remove the {name}"
+        ));
+    }
+    Ok((name, String::new()))
 }
 
 /// The ACLs in `znodes`.
@@ -73,7 +80,7 @@ pub fn tokens(znodes: &BTreeMap<String, String>) -> BTreeMap<String, String> {
 
 impl BrokerClient {
     /// The ACLs that this broker or controller applies, within `limit`.
-    pub async fn acls(&mut self, limit: Duration) -> Result<Entities, KafkaError> {
+    pub async fn acls(&mut self, limit: Duration) -> Result<Vec<Acl>, KafkaError> {
         let request = api::DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
             .with_resource_name_filter(None)
@@ -86,12 +93,12 @@ impl BrokerClient {
         self.check_code(DESCRIBE_ACLS, answer.error_code, answer.error_message.as_ref())?;
         let word =
             |all: &'static str, number: i8| all.split(' ').nth(number.unsigned_abs().into()).unwrap_or("unknown");
-        let mut all = Entities::new();
+        let mut all = Vec::new();
         for on in &answer.resources {
             let (pattern, kind) = (word(PATTERNS, on.pattern_type), word(RESOURCES, on.resource_type));
             for it in &on.acls {
                 let words = [word(PERMISSIONS, it.permission_type), word(OPERATIONS, it.operation), pattern, kind];
-                all.extend(acl(words, on.resource_name.as_str(), it.principal.as_str(), it.host.as_str()));
+                all.push(acl(words, on.resource_name.as_str(), it.principal.as_str(), it.host.as_str()));
             }
         }
         Ok(all)
@@ -112,6 +119,12 @@ impl BrokerClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_acl_that_zookeeper_cannot_store_is_named() {
+        let acl = acl(["allow", "read", "literal", "group"], "team/app", "User:a", "*");
+        assert!(acl.is_err_and(|why| why.contains("remove the ACL allow read on literal group team/app for User:a")));
+    }
 
     #[test]
     fn acls_and_tokens_are_read_from_their_znodes() {

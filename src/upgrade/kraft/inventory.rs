@@ -103,7 +103,7 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     if has_authorizer(config) {
         ours.extend(grants::acls(&znodes)?);
         // A controller without an authorizer refuses this request.
-        theirs.extend(controller.acls(deadline.left()).await.map_err(|error| error.to_string())?);
+        theirs.extend(controller.acls(deadline.left()).await.map_err(|error| error.to_string())?.into_iter().flatten());
     }
     if config.phase() >= Some(MigrationPhase::Brokers) {
         ours.extend(entities::of_zookeeper(&znodes));
@@ -129,6 +129,15 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     Err(format!(
         "{difference}; if this continues, see the log of the active controller on {node}. A restart of that node overwrites ZooKeeper with the controllers' metadata, so first repeat through a broker each change that only ZooKeeper has and that must stay"
     ))
+}
+
+/// Fails if the active controller reports, within `limit`, an ACL that ZooKeeper cannot store. A controller that does
+/// not reply must not block the way back.
+pub(crate) async fn check_storable(config: &Config, limit: Duration) -> Result<(), String> {
+    let Some(controllers) = config.with_controllers().filter(|_| has_authorizer(config)) else { return Ok(()) };
+    let (deadline, all) = (Deadline::after(limit), Controller::all(controllers));
+    let Ok(leader) = quorum::leading(&all, limit / 2).await else { return Ok(()) };
+    leader.client().acls(deadline.left()).await.into_iter().flatten().try_for_each(|acl| acl.map(drop))
 }
 
 /// Checks before a migration, within `limit`, that the controllers can copy the ACLs, and that kafka-node may read what

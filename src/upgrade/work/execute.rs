@@ -179,6 +179,7 @@ impl UpgradeWorker<'_> {
             Proof::Phase(phase) => proofs::check(config, *phase, CLUSTER_TIMEOUT).await?,
             Proof::NoController => proofs::none_runs(config).await?,
             Proof::SameMetadata => inventory::compare(config, CLUSTER_TIMEOUT).await?,
+            Proof::Storable => inventory::check_storable(config, CLUSTER_TIMEOUT).await?,
             Proof::Written => await_written(config, CLUSTER_TIMEOUT).await?,
             Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
             Proof::Settings => apply::prove(config, &work.upgrade.to.kafka, CLUSTER_TIMEOUT).await?,

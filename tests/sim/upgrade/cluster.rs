@@ -98,7 +98,7 @@ impl World {
             Proof::NoController => self.phases().all(|phase| phase < Some(MigrationPhase::Copying)),
             Proof::SameMetadata => self.is_written,
             Proof::Written | Proof::MayWithdraw => self.is_written || !self.has_majority(),
-            Proof::Settings | Proof::Readable => true,
+            Proof::Settings | Proof::Readable | Proof::Storable => true,
             Proof::Releases => work.judge_releases(&[]) == Ok(None),
         }
     }

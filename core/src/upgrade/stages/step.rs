@@ -63,6 +63,9 @@ pub enum Proof {
     NoController,
     /// ZooKeeper and the controllers have the same topics, settings, ACLs, users and tokens.
     SameMetadata,
+    /// The controllers have no ACL that ZooKeeper cannot store. With one, a newly elected controller never finishes
+    /// writing to ZooKeeper, and brokers that use ZooKeeper receive no change (`ZkAclMigrationClient`).
+    Storable,
     /// ZooKeeper has every change that the controllers have decided.
     Written,
     /// This node's controller may stop permanently.
@@ -131,10 +134,11 @@ impl Upgrade {
             Some(MigrationPhase::Enabled) | None if phases.any(|phase| phase == Some(MigrationPhase::Withdrawn)) => {
                 vec![Task::ClearZnodes]
             }
-            Some(MigrationPhase::Brokers) => vec![prove(MigrationPhase::Copying)],
+            Some(MigrationPhase::Copying) => vec![Task::Prove(Proof::Storable)],
+            Some(MigrationPhase::Brokers) => vec![Task::Prove(Proof::Storable), prove(MigrationPhase::Copying)],
             Some(MigrationPhase::Finalized) => vec![prove(MigrationPhase::Brokers)],
             Some(MigrationPhase::Done) => vec![prove(MigrationPhase::Finalized)],
-            Some(MigrationPhase::Withdrawn | MigrationPhase::Enabled | MigrationPhase::Copying) | None => Vec::new(),
+            Some(MigrationPhase::Withdrawn | MigrationPhase::Enabled) | None => Vec::new(),
         }
     }
 }

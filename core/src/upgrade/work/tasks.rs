@@ -35,10 +35,10 @@ impl Work {
                 vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]
             }
             WorkKind::Begin if self.upgrade.waits_for_operator(self.roll.as_ref()) => {
-                vec![Task::Prove(Proof::Written)]
+                vec![Task::Prove(Proof::Storable), Task::Prove(Proof::Written)]
             }
             WorkKind::Begin if self.upgrade.must_rewrite() => {
-                vec![Task::ChangeController, Task::Record(Change::Rewritten)]
+                vec![Task::Prove(Proof::Storable), Task::ChangeController, Task::Record(Change::Rewritten)]
             }
             WorkKind::Begin if self.upgrade.steps(nodes).is_empty() => {
                 [step.before, vec![readable], step.at_once, vec![complete]].concat()
