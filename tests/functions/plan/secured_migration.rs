@@ -194,3 +194,10 @@ fn the_certificate_of_a_client_does_not_open_the_controllers() {
         assert_eq!(openings_with_certificates(&(open + "listener.name.vote.ssl.truststore.location = '/nodes'")), "");
     }
 }
+
+#[test]
+fn a_controller_with_tls_needs_its_own_options_for_certificates() {
+    let option = "jvm_options = ['-Djdk.security.allowNonCaAnchor=true']";
+    assert!(openings_with_certificates(&format!("kafka.{option}")).contains("option -Djdk.security.allowNonCaAnchor "));
+    assert_eq!(openings_with_certificates(&format!("kafka.{option}\ncontroller.{option}")), "");
+}

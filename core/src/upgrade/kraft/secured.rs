@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::config::{AUTHORIZERS, Config, Listener, MECHANISMS, Property};
+use crate::config::{AUTHORIZERS, Config, JvmOption, Listener, MECHANISMS, Property};
 use crate::model::MigrationPhase;
 use crate::upgrade::stages::release_check::{CheckAnswer, QuorumAccess};
 
@@ -13,6 +13,8 @@ const AUTHORIZER: &str = "authorizer.class.name";
 /// Controllers judge the requests that brokers forward by their own values of these properties.
 const DECISIVE: [&str; 4] =
     [AUTHORIZER, "allow.everyone.if.no.acl.found", "principal.builder.class", "delegation.token.secret.key"];
+/// Prefixes of the JVM options that decide which certificates Java accepts.
+const TLS_OPTIONS: [&str; 2] = ["-Djdk.security.", "-Djava.security.properties"];
 const ANONYMOUS: &str = "User:ANONYMOUS";
 const LOGIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="NAME" password="SECRET" user_NAME="SECRET";"#;
 
@@ -97,6 +99,16 @@ pub fn openings(with: &Config, without: &Config) -> Vec<String> {
         found.push(format!(
             "the controller would have another {key} than the broker, and would judge requests differently: set it only in [kafka.properties]"
         ));
+    }
+    // The controller has options of the broker only until it leaves ZooKeeper, and then there is no way back.
+    let names = |all: &[JvmOption]| -> BTreeSet<String> {
+        let of_tls = all.iter().filter(|it| TLS_OPTIONS.iter().any(|prefix| it.text.starts_with(prefix)));
+        of_tls.filter_map(|it| it.text.split('=').next().map(str::to_owned)).collect()
+    };
+    if without.controller.listener.has_tls() {
+        found.extend(names(&with.kafka.jvm_options).difference(&names(&without.controller.jvm_options)).map(|name| {
+            format!("without the broker's option {name} the controller may reject the nodes' certificates: add it to [controller] jvm_options")
+        }));
     }
     let (before, after) = (super_users(of_broker), super_users(own));
     if after.contains(ANONYMOUS) && !before.contains(ANONYMOUS) {
