@@ -112,7 +112,7 @@ fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, St
         QuorumAccess { listener: format!("{listener} on port {}", after.controller.port), ..QuorumAccess::default() };
     let controller = after.nodes_with(Role::Controller).min_by_key(|it| it.name != node.name);
     let Some(controller) = controller.filter(|_| secured::has_authorizer(after)) else { return Ok(Some(access)) };
-    access.super_users = node.roles.controller.then(|| secured::super_users(&node.member_properties));
+    access.super_users = Some(secured::super_users(&controller.member_properties));
     let server = JvmSettings::new(&pairs(&controller.member_properties), None);
     for client in [Role::Kafka, Role::Controller].into_iter().filter_map(|role| JvmSettings::planned(plan, role)) {
         access.principals.insert(client.principal(Peers::Controllers, &server).map_err(|why| {

@@ -201,3 +201,11 @@ fn a_controller_with_tls_needs_its_own_options_for_certificates() {
     assert!(openings_with_certificates(&format!("kafka.{option}")).contains("option -Djdk.security.allowNonCaAnchor "));
     assert_eq!(openings_with_certificates(&format!("kafka.{option}\ncontroller.{option}")), "");
 }
+
+#[test]
+fn a_node_without_a_controller_knows_that_its_broker_would_be_denied() {
+    let nodes = "node = [{ name = 'a', id = 1, roles = ['zookeeper'] }, { name = 'b', id = 2, roles = ['kafka'] }]";
+    assert_eq!(refusal(SECURED, [nodes; 2]), "");
+    let text = refusal(&SECURED.replace(";User:voter", ""), [nodes; 2]);
+    assert!(text.contains("b: the controller would deny"), "{text}");
+}

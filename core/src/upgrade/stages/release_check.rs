@@ -45,7 +45,7 @@ pub struct QuorumAccess {
     pub listener: String,
     /// The principals of its broker and controller; empty without an authorizer.
     pub principals: BTreeSet<String>,
-    /// `None` without a controller.
+    /// Those of its controller, or else of the first one in its files; `None` without an authorizer.
     pub super_users: Option<BTreeSet<String>>,
 }
 
