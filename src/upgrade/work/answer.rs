@@ -32,6 +32,7 @@ pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> 
     let (own, asked) = (planned.clone(), check.clone());
     let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await.map_err(|error| error.to_string())?;
     if check.cluster.is_some() {
+        answer.remarks.extend(secured::remark(config).map(str::to_owned));
         // The port of the controllers may be new in the files.
         let files = load_in_phase(&planned.origin.source());
         answer.problems.extend(unreachable_controllers(files.as_ref().unwrap_or(config)).await);

@@ -8,7 +8,7 @@ use kafka_node::model::Role;
 use kafka_node::plan::make;
 use kafka_node::plan::properties::parse;
 use kafka_node::upgrade::kraft::logins::examine_with;
-use kafka_node::upgrade::kraft::secured::{disagreements, openings, unsupported};
+use kafka_node::upgrade::kraft::secured::{disagreements, openings, remark, unsupported};
 use kafka_node::upgrade::stages::release_check::CheckAnswer;
 
 use super::migration::{CLUSTER, facts_in};
@@ -208,4 +208,11 @@ fn a_node_without_a_controller_knows_that_its_broker_would_be_denied() {
     assert_eq!(refusal(SECURED, [nodes; 2]), "");
     let text = refusal(&SECURED.replace(";User:voter", ""), [nodes; 2]);
     assert!(text.contains("b: the controller would deny"), "{text}");
+}
+
+#[test]
+fn the_operator_is_warned_that_brokers_miss_changes_of_tokens() {
+    assert!(remark(&read(SECURED, "", "a")).is_some_and(|it| it.contains("revoked delegation tokens")));
+    assert_eq!(remark(&read(SECURED, "kafka.properties.delegation.token.secret.key = ''", "a")), None);
+    assert_eq!(remark(&in_phase("", Brokers)), None);
 }

@@ -27,6 +27,21 @@ pub fn has_authorizer(config: &Config) -> bool {
     value(of_broker(config), AUTHORIZER).is_some()
 }
 
+/// Whether the brokers accept delegation tokens.
+pub fn has_tokens(config: &Config) -> bool {
+    ["delegation.token.secret.key", "delegation.token.master.key"]
+        .iter()
+        .any(|key| value(of_broker(config), key).is_some())
+}
+
+/// What the operator must know beforehand: controllers write a token to ZooKeeper, but no notification for the brokers
+/// (`ZkDelegationTokenMigrationClient`).
+pub fn remark(config: &Config) -> Option<&'static str> {
+    (config.uses_zookeeper() && has_tokens(config)).then_some(
+        "once the controllers run, a broker with ZooKeeper accepts revoked delegation tokens and rejects new ones until its next restart",
+    )
+}
+
 /// Whether the brokers protect their znodes.
 pub fn sets_acls(config: &Config) -> bool {
     is_on(config, "zookeeper.set.acl")
