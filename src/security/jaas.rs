@@ -32,6 +32,11 @@ pub struct Module {
 }
 
 impl Module {
+    /// Whether a server with this module accepts a PLAIN login (`PlainServerCallbackHandler`).
+    pub(super) fn accepts(&self, user: &str, password: &str) -> bool {
+        self.options.get(&format!("user_{user}")).is_some_and(|it| it == password)
+    }
+
     /// The keytab of a Kerberos login, and whether the login fails without it. Java may also use a ticket cache, and
     /// reads the keytab of a login that only accepts connections later (`Krb5LoginModule`).
     pub fn keytab(&self) -> Option<(&str, bool)> {

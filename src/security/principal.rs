@@ -8,9 +8,9 @@ use crate::model::Role;
 use crate::plan::Plan;
 use crate::plan::properties::parse;
 
-use super::access::{AccessError, Settings};
+use super::access::{AccessError, LoginSettings, Settings};
 use super::file::read_file;
-use super::jaas::JaasFile;
+use super::jaas::{self, JaasFile};
 use super::providers::resolved;
 use super::{keystore_cache, tls};
 
@@ -94,7 +94,17 @@ impl JvmSettings {
         Settings { properties: &self.properties, listener: Some(&listener.name), jaas_file: None }
     }
 
-    fn user(&self, peers: Peers, listener: &ControllerListener) -> Result<String, AccessError> {
+    /// The user of this JVM, if the JAAS property of `controller` is known to reject its login. Blocks.
+    pub fn rejected_by(&self, controller: &JvmSettings) -> Option<String> {
+        let listener = self.listener_to(Peers::Controllers).filter(ControllerListener::has_sasl)?;
+        let login = self.login(Peers::Controllers, &listener).ok().filter(|it| it.mechanism == "PLAIN")?;
+        let server = controller.on(&listener);
+        let module = jaas::property(server.get("plain.sasl.jaas.config").ok()??).ok()?;
+        let has_handler = server.get("plain.sasl.server.callback.handler.class").ok()?.is_some();
+        (!has_handler && !module.accepts(&login.user, &login.password)).then_some(login.user)
+    }
+
+    fn login(&self, peers: Peers, listener: &ControllerListener) -> Result<LoginSettings, AccessError> {
         let key = if peers == Peers::Brokers { "sasl.mechanism.inter.broker.protocol" } else { CONTROLLER_MECHANISM };
         let mechanism = self.get(key).unwrap_or("GSSAPI");
         if !MECHANISMS.contains(&mechanism) || self.on(listener).get("sasl.client.callback.handler.class")?.is_some() {
@@ -102,7 +112,11 @@ impl JvmSettings {
         }
         let content = self.jaas_file.as_ref().map(|file| read_file(&file.path));
         let settings = Settings { jaas_file: self.jaas_file.as_ref().zip(content.as_ref()), ..self.on(listener) };
-        let user = settings.login_with(mechanism.to_owned())?.user;
+        settings.login_with(mechanism.to_owned())
+    }
+
+    fn user(&self, peers: Peers, listener: &ControllerListener) -> Result<String, AccessError> {
+        let user = self.login(peers, listener)?.user;
         if user.contains("${") { Err(unknown("the user name is a system property of the JVM")) } else { Ok(user) }
     }
 

@@ -108,13 +108,19 @@ fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, St
     if let Some(problem) = controller_store_problem(after) {
         return Err(problem.about(Role::Controller));
     }
+    let jvms = [Role::Kafka, Role::Controller].map(|role| JvmSettings::planned(plan, role));
+    if let Some(user) = jvms.iter().flatten().find_map(|client| client.rejected_by(jvms[1].as_ref()?)) {
+        return Err(format!(
+            "the controller would reject this node's login on {listener}: give the options password and user_{user} the same value"
+        ));
+    }
     let mut access =
         QuorumAccess { listener: format!("{listener} on port {}", after.controller.port), ..QuorumAccess::default() };
     let controller = after.nodes_with(Role::Controller).min_by_key(|it| it.name != node.name);
     let Some(controller) = controller.filter(|_| secured::has_authorizer(after)) else { return Ok(Some(access)) };
     access.super_users = Some(secured::super_users(&controller.member_properties));
     let server = JvmSettings::new(&pairs(&controller.member_properties), None);
-    for client in [Role::Kafka, Role::Controller].into_iter().filter_map(|role| JvmSettings::planned(plan, role)) {
+    for client in jvms.iter().flatten() {
         access.principals.insert(client.principal(Peers::Controllers, &server).map_err(|why| {
             format!("brokers shut down unless they are super users of the controllers, and kafka-node cannot tell their principal on {listener}: {why} (docs/zookeeper-to-kraft.md)")
         })?);

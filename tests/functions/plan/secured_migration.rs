@@ -135,7 +135,7 @@ fn what_would_open_the_cluster_or_stop_its_brokers_is_refused() {
     assert_eq!(refusal(SECURED, ["", ""]), "");
     let stores =
         "kafka.properties.ssl = { keystore.location = '/k', truststore.location = '/t', client.auth = 'requested' }";
-    let other = "kafka.properties.listener.name.vote.plain.sasl.jaas.config = 'a.B required username=b password=QZ;'\n\
+    let other = "kafka.properties.listener.name.vote.plain.sasl.jaas.config = 'a.B required username=b password=QZ user_b=QZ;'\n\
                  kafka.properties.super.users = 'User:voter;User:b'";
     for (more, words) in [
         ("controller.listener = 'CONTROLLER:PLAINTEXT'", "[controller] listener = \"CONTROLLER:SASL_PLAINTEXT\""),
@@ -215,4 +215,15 @@ fn the_operator_is_warned_that_brokers_miss_changes_of_tokens() {
     assert!(remark(&read(SECURED, "", "a")).is_some_and(|it| it.contains("revoked delegation tokens")));
     assert_eq!(remark(&read(SECURED, "kafka.properties.delegation.token.secret.key = ''", "a")), None);
     assert_eq!(remark(&in_phase("", Brokers)), None);
+}
+
+#[test]
+fn a_login_that_the_controller_would_reject_is_refused() {
+    let handler = "kafka.properties.listener.name.vote.plain.sasl.server.callback.handler.class = 'a.B'";
+    for typo in ["user_voter=QZ9", "user_other=QZ2"] {
+        let text = SECURED.replace("user_voter=QZ2", typo);
+        let why = refusal(&text, ["", ""]);
+        assert!(why.contains("password and user_voter") && !why.contains("QZ"), "{why}");
+        assert_eq!(refusal(&text, [handler; 2]), "");
+    }
 }
