@@ -14,8 +14,14 @@ use super::valid::{Config, JvmOption, Node, Property, Tables};
 pub(crate) const AUTHORIZERS: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"];
 /// Prefixes of the JVM options that a connection to ZooKeeper or to a broker may depend on.
-const CONNECTION_OPTIONS: [&str; 5] =
-    ["-Djava.security.auth.", "-Djavax.net.ssl.", "-Djdk.security.", "-Djute.maxbuffer=", "-Dzookeeper."];
+const CONNECTION_OPTIONS: [&str; 6] = [
+    "-Djava.security.auth.",
+    "-Djava.security.krb5.",
+    "-Djavax.net.ssl.",
+    "-Djdk.security.",
+    "-Djute.maxbuffer=",
+    "-Dzookeeper.",
+];
 
 /// Whether a property of the broker applies only until the broker uses the controllers.
 pub(super) fn is_for_zookeeper(key: &str) -> bool {

@@ -84,6 +84,15 @@ fn check_as_client(plan: &Plan) -> Result<(), String> {
     if let Some((key, why)) = own.iter().find_map(|it| Some((&it.key, why_unread(&it.value)?))) {
         return Err(format!("the controller needs {key}, which cannot be read: {why}"));
     }
+    // A copy would not do: the controller keeps some of these properties after the migration.
+    for name in plan.config.kafka.environment.iter().map(|variable| &variable.key) {
+        let is_used = own.iter().any(|it| it.value.contains(&format!(":{name}}}")));
+        if is_used && plan.config.controller.environment.iter().all(|it| it.key != *name) {
+            return Err(format!(
+                "the controller's properties use the variable {name}: add it to [controller.environment]"
+            ));
+        }
+    }
     let Some(listener) = secured::between_brokers(&plan.config) else { return Ok(()) };
     let [expected, actual] = [(&broker.properties, &files[0]), (own, &files[1])].map(|(properties, jaas)| {
         let properties = &resolved(&pairs(properties), &mut read_file);

@@ -227,3 +227,12 @@ fn a_login_that_the_controller_would_reject_is_refused() {
         assert_eq!(refusal(&text, [handler; 2]), "");
     }
 }
+
+#[test]
+fn a_controller_has_what_the_copied_logins_depend_on() {
+    let text = SECURED.replace("QZ1", "\"${env:PW}\"") + "[kafka.environment]\nPW = 'QZ1'\nOTHER = 'a'";
+    assert!(refusal(&text, ["", ""]).contains("PW: add it to [controller.environment]"));
+    assert_eq!(refusal(&text, ["controller.environment.PW = 'QZ1'"; 2]), "");
+    let kerberos = "-Djava.security.krb5.conf=/krb5";
+    assert!(rendered(&format!("kafka.jvm_options = ['{kerberos}']"), Copying, Role::Controller).1.contains(kerberos));
+}
