@@ -146,6 +146,7 @@ fn what_would_open_the_cluster_or_stop_its_brokers_is_refused() {
         ("kafka.properties.super.users = 'User:broker'", "add User:voter to super.users"),
         (other, "a: the controller would deny nodes of this cluster, whose brokers then shut down: add User:b"),
         ("kafka.properties.principal.builder.class = 'a.B'", "cannot tell their principal"),
+        ("kafka.properties.listener.name.in.principal.builder.class = 'a.B'", "for all listeners"),
         ("controller.properties.authorizer.class.name = ''", "another authorizer.class.name"),
         ("controller.properties.allow.everyone.if.no.acl.found = true", "another allow.everyone"),
         ("controller.properties.super.users = 'User:voter'", "User:broker is a super user of the broker"),

@@ -10,9 +10,10 @@ use crate::model::MigrationPhase;
 use crate::upgrade::stages::release_check::{CheckAnswer, QuorumAccess};
 
 const AUTHORIZER: &str = "authorizer.class.name";
+const BUILDER: &str = "principal.builder.class";
+const DEFAULT_BUILDER: &str = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
 /// Controllers judge the requests that brokers forward by their own values of these properties.
-const DECISIVE: [&str; 4] =
-    [AUTHORIZER, "allow.everyone.if.no.acl.found", "principal.builder.class", "delegation.token.secret.key"];
+const DECISIVE: [&str; 4] = [AUTHORIZER, "allow.everyone.if.no.acl.found", BUILDER, "delegation.token.secret.key"];
 /// Prefixes of the JVM options that decide which certificates Java accepts.
 const TLS_OPTIONS: [&str; 2] = ["-Djdk.security.", "-Djava.security.properties"];
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -75,6 +76,13 @@ pub fn unsupported(config: &Config) -> Vec<String> {
             "{place}: the controllers copy no ACL from {key}: create the ACLs in the brokers' own ZooKeeper, and remove this property"
         ));
     }
+    let builder = value(properties, BUILDER).unwrap_or(DEFAULT_BUILDER);
+    let is_other = |it: &&Property| {
+        it.key.starts_with("listener.name.") && it.key.ends_with(BUILDER) && it.value.trim() != builder
+    };
+    found.extend(properties.iter().filter(is_other).map(|Property { place, key, .. }| {
+        format!("{place}: the controllers may not be able to read the principals of {key} in forwarded requests: use one {BUILDER} for all listeners")
+    }));
     let mechanism = value(properties, "sasl.mechanism.inter.broker.protocol").unwrap_or("GSSAPI");
     if between_brokers(config).is_some_and(|it| it.protocol.starts_with("SASL_")) && !MECHANISMS.contains(&mechanism) {
         found.push(format!(
