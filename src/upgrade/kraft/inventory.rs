@@ -4,13 +4,14 @@
 //! Effects: reads ZooKeeper, and sends requests to brokers and to the active controller.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
 
 use serde::Deserialize;
 use zookeeper_client::{Client, Error};
 
 use crate::client::kafka::bootstrap::connect_to_any;
-use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
+use crate::client::kafka::broker::KafkaErrorKind;
 use crate::client::kafka::entities::{self, Entities};
 use crate::client::kafka::grants::{self, ACL_ROOTS, TOKENS};
 use crate::client::kafka::quorum::{self, Controller};
@@ -22,7 +23,7 @@ use crate::client::zookeeper::znode::{AT_ONCE, DELETIONS, TOPICS, read_all};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{Counted, MigrationPhase, Role};
-use crate::upgrade::kraft::secured::has_authorizer;
+use crate::upgrade::kraft::secured::{has_authorizer, has_tokens};
 
 use super::proofs::with_session;
 
@@ -108,7 +109,10 @@ pub async fn compare(config: &Config, limit: Duration) -> Result<(), String> {
     if config.phase() >= Some(MigrationPhase::Brokers) {
         ours.extend(entities::of_zookeeper(&znodes));
         theirs.extend(broker.entities(deadline.left()).await.map_err(|error| error.to_string())?);
-        unseen_tokens(&znodes, &mut broker, deadline).await?.iter().for_each(|name| absent.add(name));
+        let tokens = grants::tokens(&znodes);
+        if !tokens.is_empty() {
+            unseen_token(&tokens, broker.tokens(deadline.left()).await)?.iter().for_each(|name| absent.add(name));
+        }
     }
     for (name, value) in &ours {
         match theirs.get(name) {
@@ -151,28 +155,24 @@ pub(crate) async fn check_comparable(config: &Config, limit: Duration) -> Result
     })
     .await?;
     grants::acls(&znodes)?;
-    if grants::tokens(&znodes).is_empty() {
+    if !has_tokens(config) {
         return Ok(());
     }
-    let unseen = unseen_tokens(&znodes, &mut connect_to_any(config, deadline, |_| true).await?, deadline).await;
-    unseen.and_then(|unseen| unseen.first().map_or(Ok(()), |name| Err(format!("it does not see the {name}")))).map_err(|why| {
-        format!("kafka-node could not compare the delegation tokens ({why}): let it log in as a super user, with [kafka] client.listener")
-    })
+    // The first token may be created later, so the broker must allow the request even if there is none.
+    let seen = connect_to_any(config, deadline, |_| true).await?.tokens(deadline.left()).await;
+    unseen_token(&grants::tokens(&znodes), seen)?
+        .map_or(Ok(()), |name| Err(format!("the broker does not report the {name}")))
 }
 
-/// The delegation tokens in `znodes` that `broker` does not report.
-async fn unseen_tokens(
-    znodes: &BTreeMap<String, String>,
-    broker: &mut BrokerClient,
-    deadline: Deadline,
-) -> Result<Vec<String>, String> {
-    let stored = grants::tokens(znodes);
-    if stored.is_empty() {
-        return Ok(Vec::new());
-    }
-    let seen = broker.tokens(deadline.left()).await.map_err(|error| error.to_string())?;
-    let unseen = stored.into_iter().filter(|(id, _)| seen.as_ref().is_some_and(|seen| !seen.contains(id)));
-    Ok(unseen.map(|(_, name)| name).collect())
+/// The first of the `stored` delegation tokens that is missing in the reply of a broker.
+fn unseen_token(
+    stored: &BTreeMap<String, String>,
+    reply: Result<Option<BTreeSet<String>>, impl Display>,
+) -> Result<Option<String>, String> {
+    let advice = "kafka-node sees all tokens only if it logs in as a super user: see [kafka] client.listener";
+    let seen = reply.map_err(|error| format!("cannot list the delegation tokens ({error}); {advice}"))?;
+    let unseen = seen.and_then(|seen| stored.iter().find(|(id, _)| !seen.contains(*id)));
+    Ok(unseen.map(|(_, name)| format!("{name} ({advice})")))
 }
 
 /// Whether two values of a setting are equal. ZooKeeper has what the client sent, but Kafka reports numbers, lists and
@@ -277,6 +277,15 @@ async fn tree(client: &Client, roots: &[&str]) -> Result<BTreeMap<String, String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tokens_that_are_refused_or_hidden_come_with_the_remedy() {
+        assert!(unseen_token(&BTreeMap::new(), Err("not allowed")).is_err_and(|it| it.contains("client.listener")));
+        let stored = [("id".to_owned(), "token of a".to_owned())].into();
+        let unseen = |id: &str| unseen_token(&stored, Ok::<_, &str>(Some([id.to_owned()].into()))).expect("a reply");
+        assert!(unseen("other").is_some_and(|it| it.starts_with("token of a") && it.contains("super user")));
+        assert_eq!(unseen("id"), None);
+    }
 
     #[test]
     fn what_a_client_sent_equals_what_kafka_reports() {
