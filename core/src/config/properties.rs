@@ -33,7 +33,7 @@ pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeT
         if node.roles.kafka {
             node.properties =
                 service_properties(files, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
-            security::listeners(&config.security, &mut node.properties, &by_keys.bind);
+            security::listeners(&config.security, &mut node.properties, &by_keys.bind, &by_keys.advertised);
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
             loopback::add_properties(&mut node);
         }

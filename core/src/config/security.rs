@@ -212,8 +212,8 @@ fn zookeeper(Tables { security, kafka, zookeeper, .. }: &mut Tables) {
 }
 
 /// Changes the listeners among the `properties` of one broker. Those without TLS are the old ones. `bind` is that of
-/// the only listener, if the properties have none.
-pub(super) fn listeners(security: &SecurityConfig, properties: &mut Vec<Property>, bind: &Endpoint) {
+/// the only listener, if the properties have none. `known` is the host that kafka-node assumes where they name none.
+pub(super) fn listeners(security: &SecurityConfig, properties: &mut Vec<Property>, bind: &Endpoint, known: &str) {
     let phase = security.phase;
     // Without the stores of the bundle, a listener that the operator has added together with the key has to wait.
     let waits = security.enabled && !properties.iter().any(|it| it.key.contains("ssl.keystore."));
@@ -237,6 +237,8 @@ pub(super) fn listeners(security: &SecurityConfig, properties: &mut Vec<Property
         let written: Vec<&str> = list.value.split(',').map(str::trim).filter(|it| !it.is_empty()).collect();
         let place = |name: &str| written.iter().find(|it| name_of(it) == name)?.split_once("://")?.1.rsplit_once(':');
         let host = place(&between_brokers).map_or("", |(host, _)| host);
+        // The certificate could not name a host that only Kafka finds out.
+        let host = if key != "listeners" && (host.is_empty() || host.contains("${")) { known } else { host };
         let added = place(LISTENER).is_none().then(|| format!("{LISTENER}://{host}:{port}"));
         port = place(LISTENER).map_or(port, |(_, own)| own.to_owned());
         let mut entries: Vec<&str> = written.iter().copied().chain(added.as_deref()).collect();

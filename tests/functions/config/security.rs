@@ -68,6 +68,14 @@ fn the_listeners_and_properties_of_the_operator_are_respected() {
 }
 
 #[test]
+fn the_added_listener_advertises_a_host_that_the_certificate_has() {
+    for old in ["PLAINTEXT://:9092", "PLAINTEXT://${env:HOST}:9092"] {
+        let offered = broker(config(&format!("kafka.properties.advertised.listeners = '{old}'"), Offered));
+        assert_eq!(offered["advertised.listeners"], format!("{old},SASL_SSL://a:9094"));
+    }
+}
+
+#[test]
 fn only_a_new_cluster_can_be_secured_on_the_old_port() {
     let error = in_phase(&config("security.port = 9092", Closed), Offered).expect_err("one port");
     assert!(error.one_line().contains("choose another [security] port"), "{error}");
