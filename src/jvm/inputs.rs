@@ -24,6 +24,7 @@ use crate::plan::diff::Difference;
 use crate::plan::dynamic::UpdateMode;
 use crate::plan::{Plan, RenderedFile, ServiceSpec};
 use crate::security::file::read_file;
+use crate::security::principal::Loaded;
 use crate::security::providers::resolved;
 
 /// The ends of the names of properties and system properties that name such a file, in lower case.
@@ -50,6 +51,8 @@ pub(super) struct Inputs {
     contents: BTreeMap<String, Vec<u8>>,
     /// Digests by the name of the variable.
     environment: BTreeMap<String, Vec<u8>>,
+    /// Only in the record.
+    pub(super) loaded: Loaded,
     /// The files and directories on which `contents` depend.
     #[serde(skip)]
     pub(super) paths: Vec<PathBuf>,
@@ -94,9 +97,10 @@ impl Inputs {
         inputs
     }
 
-    /// The record for the start of `run`.
+    /// The record for the start of `run`. Blocks.
     pub(super) fn record(self, plan: &Plan, role: Role, run: RunId) -> RenderedFile {
-        let text = serde_json::to_string(&Inputs { run: run.0, ..self }).unwrap_or_default();
+        let text =
+            serde_json::to_string(&Inputs { run: run.0, loaded: Loaded::read(plan, role), ..self }).unwrap_or_default();
         RenderedFile { path: record_file(plan, role), text }
     }
 

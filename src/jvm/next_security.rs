@@ -13,14 +13,16 @@ use crate::plan::{Plan, ServiceSpec};
 use crate::security::file::is_missing;
 use crate::security::jaas::JaasFile;
 use crate::security::mistakes::{self, AUTHORIZER, Doubt, Mistake};
-use crate::security::principal::JvmSettings;
+use crate::security::principal::{JvmSettings, Loaded};
 
 /// Blocks.
-pub fn judge_security(plan: &Plan, running: &Running, ask: Ask) -> Vec<Finding> {
+pub fn judge_security(plan: &Plan, running: &Running, loaded: &[(Role, Loaded)], ask: Ask) -> Vec<Finding> {
     let (config, as_running) = (&plan.config, plan.config.as_running(running));
     let runs_with = |role| {
         let jvm = running.jvm(plan.service(role).map(ServiceSpec::role)?)?;
-        Some(JvmSettings::new(&jvm.properties, JaasFile::of(&as_running, jvm.role)))
+        let mut settings = JvmSettings::new(&jvm.properties, JaasFile::of(&as_running, jvm.role));
+        settings.loaded = loaded.iter().find(|it| it.0 == jvm.role).map(|it| it.1.clone()).unwrap_or_default();
+        Some(settings)
     };
     let present = LazyCell::new(|| mistakes::find(&as_running, runs_with));
     let answer = LazyCell::new(|| ask(&as_running, Question::ClusterActors));

@@ -95,8 +95,8 @@ pub fn judge_settings(plan: &Plan, occasion: Occasion, ask: Ask) -> Vec<Finding>
     });
     let asked: Vec<_> = asked.collect();
     let security = (occasion != Occasion::Reload).then(|| {
-        let (plan, running) = (plan.clone(), change.running.clone());
-        spawn(move || judge_security(&plan, &running, ask))
+        let (plan, running, loaded) = (plan.clone(), change.running.clone(), change.compared.loaded.clone());
+        spawn(move || judge_security(&plan, &running, &loaded, ask))
     });
     let mut found = change.of_broker(ask);
     found.extend(change.of_quorum_data());

@@ -15,12 +15,15 @@ use crate::model::Role;
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
 use crate::plan::{Plan, ServiceSpec, inter_broker};
+use crate::security::principal::Loaded;
 
 use super::inputs::Inputs;
 use super::{RunFile, alive};
 
 #[derive(Debug, Default)]
 pub struct Comparison {
+    /// Of each running JVM that has a record.
+    pub loaded: Vec<(Role, Loaded)>,
     /// Those of one JVM follow each other.
     pub differences: Vec<Difference>,
     /// The services of the plan that run.
@@ -46,6 +49,7 @@ pub fn compare(plan: &Plan) -> Result<Comparison, String> {
         found.differences.extend(differences(spec, &started));
         let run = runs.iter().rfind(|record| record.role == role && alive(state_dir, record));
         let before = run.and_then(|record| Inputs::recorded(plan, role, record.run));
+        found.loaded.extend(before.as_ref().map(|before| (role, before.loaded.clone())));
         found.differences.extend(before.map(|before| before.differences(&now, role)).unwrap_or_default());
         found.paths.extend(now.paths);
         found.running.push(role);

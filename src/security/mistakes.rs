@@ -3,13 +3,12 @@
 //!
 //! Absent on purpose: authorizers that are not Kafka's own. They may ignore `super.users`.
 //!
-//! Effects: through `principal` and `file`, which read key stores and JAAS files.
+//! Effects: through `principal`, which reads key stores and JAAS files.
 
 use crate::checks::{Finding, Weight};
 use crate::config::{Config, ControllerListener};
 use crate::model::Role;
 
-use super::file::read_file;
 use super::principal::{ANONYMOUS, JvmSettings, Peers};
 
 pub(crate) const AUTHORIZER: &str = "authorizer.class.name";
@@ -145,9 +144,7 @@ fn acl_without_login(config: &Config, broker: &JvmSettings) -> Option<Mistake> {
     let has_option = |part: &str| config.kafka.jvm_options.iter().any(|option| option.text.contains(part));
     // `cluster::watch::logins` reports a file that is missing or invalid.
     let has_login = match &broker.jaas_file {
-        Some(file) => {
-            file.sections(&String::from_utf8_lossy(&read_file(&file.path).ok()?)).ok()?.contains_key("Client")
-        }
+        Some(_) => broker.has_zookeeper_login()?,
         None => has_option("java.security.auth.login.config"),
     };
     let has_more = config.kafka.environment.iter().any(|it| it.key.ends_with("_OPTIONS"));

@@ -13,7 +13,7 @@ pub(crate) mod keystore_cache;
 pub(crate) mod listener_stores;
 pub(crate) mod mistakes;
 mod pem;
-pub(crate) mod principal;
+pub mod principal;
 pub(crate) mod providers;
 pub(crate) mod tls;
 

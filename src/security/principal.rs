@@ -3,6 +3,8 @@
 //!
 //! Effects: through `file`, which reads key stores, JAAS files and the files of config providers.
 
+use serde::{Deserialize, Serialize};
+
 use crate::config::{CONTROLLER_MECHANISM, ControllerListener, DEFAULT_PROTOCOLS, MECHANISMS};
 use crate::model::Role;
 use crate::plan::Plan;
@@ -26,10 +28,33 @@ pub(crate) enum Peers {
     Controllers,
 }
 
+/// What a JVM has found in its stores and its JAAS file, which may be replaced while it runs. `jvm::inputs` records it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Loaded {
+    /// Its user or subject, by [`Peers`].
+    names: [Option<String>; 2],
+    has_zookeeper_login: Option<bool>,
+}
+
+impl Loaded {
+    /// What the JVM of `role` would find now. Blocks.
+    pub fn read(plan: &Plan, role: Role) -> Loaded {
+        let Some(jvm) = JvmSettings::planned(plan, role) else { return Loaded::default() };
+        let peers = [Peers::Brokers, Peers::Controllers];
+        Loaded {
+            names: peers.map(|peers| jvm.name(peers, &jvm.listener_to(peers)?).ok()),
+            has_zookeeper_login: jvm.has_zookeeper_login(),
+        }
+    }
+}
+
 /// The settings of a broker or a controller. Has no `Debug`, because it contains secrets.
 pub(crate) struct JvmSettings {
     properties: Vec<(String, String)>,
     pub jaas_file: Option<JaasFile>,
+    /// It takes precedence over the files.
+    pub loaded: Loaded,
 }
 
 impl JvmSettings {
@@ -42,7 +67,7 @@ impl JvmSettings {
 
     /// Blocks.
     pub fn new(rendered: &[(String, String)], jaas_file: Option<JaasFile>) -> JvmSettings {
-        JvmSettings { properties: resolved(rendered, &mut read_file), jaas_file }
+        JvmSettings { properties: resolved(rendered, &mut read_file), jaas_file, loaded: Loaded::default() }
     }
 
     /// The principal of this JVM at `peers` that have the settings of `server`, as `super.users` must name it. Fails
@@ -52,8 +77,12 @@ impl JvmSettings {
         if server.is_anonymous(&listener)? {
             return Ok(ANONYMOUS.to_owned());
         }
-        let name = if listener.has_sasl() { self.user(peers, &listener) } else { self.subject(&listener, server) };
-        Ok(format!("User:{}", name?))
+        if !listener.has_sasl()
+            && server.on(&listener).get("ssl.principal.mapping.rules")?.is_some_and(|it| it != "DEFAULT")
+        {
+            return Err(unknown("ssl.principal.mapping.rules chooses the name"));
+        }
+        Ok(format!("User:{}", self.name(peers, &listener)?))
     }
 
     /// The listener that this JVM connects to.
@@ -94,6 +123,22 @@ impl JvmSettings {
         Settings { properties: &self.properties, listener: Some(&listener.name), jaas_file: None }
     }
 
+    /// Whether the JAAS file has the section `Client`. `None` without a valid file.
+    pub fn has_zookeeper_login(&self) -> Option<bool> {
+        self.loaded.has_zookeeper_login.or_else(|| {
+            let file = self.jaas_file.as_ref()?;
+            Some(file.sections(&String::from_utf8_lossy(&read_file(&file.path).ok()?)).ok()?.contains_key("Client"))
+        })
+    }
+
+    fn name(&self, peers: Peers, listener: &ControllerListener) -> Result<String, AccessError> {
+        match &self.loaded.names[peers as usize] {
+            Some(name) => Ok(name.clone()),
+            None if listener.has_sasl() => self.user(peers, listener),
+            None => self.subject(listener),
+        }
+    }
+
     /// The user of this JVM, if the JAAS property of `controller` is known to reject its login. Blocks.
     pub fn rejected_by(&self, controller: &JvmSettings) -> Option<String> {
         let listener = self.listener_to(Peers::Controllers).filter(ControllerListener::has_sasl)?;
@@ -120,10 +165,7 @@ impl JvmSettings {
         if user.contains("${") { Err(unknown("the user name is a system property of the JVM")) } else { Ok(user) }
     }
 
-    fn subject(&self, listener: &ControllerListener, server: &JvmSettings) -> Result<String, AccessError> {
-        if server.on(listener).get("ssl.principal.mapping.rules")?.is_some_and(|rules| rules != "DEFAULT") {
-            return Err(unknown("ssl.principal.mapping.rules chooses the name"));
-        }
+    fn subject(&self, listener: &ControllerListener) -> Result<String, AccessError> {
         let store = self.on(listener).store("keystore")?.ok_or_else(|| unknown("ssl.keystore.location is not set"))?;
         let keys = keystore_cache::read(&store, store.bytes(&mut read_file)?).map_err(|error| store.error(error))?;
         let mut subjects = keys.identities.iter().map(|key| tls::subject(key.chain.first()?));

@@ -9,6 +9,7 @@ use kafka_node::jvm::next_security::judge_security;
 use kafka_node::jvm::next_settings::{Occasion, judge_settings};
 use kafka_node::plan::properties::parse;
 use kafka_node::plan::{Plan, make};
+use kafka_node::security::principal::Loaded;
 
 use crate::builder::{facts, read};
 
@@ -45,12 +46,23 @@ fn plan(lines: &[&str]) -> Plan {
 
 /// The findings about `lines`, while the JVMs run with `before`.
 fn judged(before: Option<&[&str]>, lines: &[&str], ask: Ask) -> String {
-    let jvms = before.map(plan).into_iter().flat_map(|plan| plan.services).map(|it| StartedWith {
-        role: it.role(),
-        properties: parse(it.files[0].text.as_bytes()),
-        options: Vec::new(),
-    });
-    let found = sorted(judge_security(&plan(lines), &Running { jvms: jvms.collect(), ..Running::default() }, ask));
+    judged_after(before.map(plan).as_ref(), || plan(lines), ask)
+}
+
+/// The JVMs start with `before`. Then `edit` may change their files.
+fn judged_after(before: Option<&Plan>, edit: impl FnOnce() -> Plan, ask: Ask) -> String {
+    let (mut running, mut loaded) = (Running::default(), Vec::new());
+    for (plan, spec) in before.into_iter().flat_map(|plan| plan.services.iter().map(move |it| (plan, it))) {
+        let (role, options) =
+            (spec.role(), spec.args.iter().map(|it| it.text.clone()).filter(|it| it.starts_with("-D")));
+        running.jvms.push(StartedWith {
+            role,
+            properties: parse(spec.files[0].text.as_bytes()),
+            options: options.collect(),
+        });
+        loaded.push((role, Loaded::read(plan, role)));
+    }
+    let found = sorted(judge_security(&edit(), &running, &loaded, ask));
     found.iter().map(|it| format!("{:?} {}", it.weight, it.code)).collect::<Vec<_>>().join(", ")
 }
 
@@ -136,4 +148,22 @@ fn a_reload_is_not_refused() {
     let refuses = |occasion| judge_settings(&plan, occasion, SILENT).iter().any(|it| it.code == "brokers-denied");
     let occasions = [Occasion::Check, Occasion::Apply, Occasion::Restart, Occasion::Reload];
     assert_eq!(occasions.map(refuses), [true, true, true, false]);
+}
+
+#[test]
+fn a_jvm_does_not_run_with_a_mistake_in_a_file_that_was_replaced() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let option = format!("kafka.jvm_options = ['-Djava.security.auth.login.config={}']", file.path().display());
+    let listener = "P.listeners = 'IN://:9094'\nP.inter.broker.listener.name = 'IN'\n\
+        P.listener.security.protocol.map = 'IN:SASL_PLAINTEXT'";
+    let with = |text: &str| {
+        fs::write(&file, text).expect("written");
+        plan(&[listener, ACL, BROKER, SET_ACL, &option])
+    };
+    let good = "Client { a.B required; }; KafkaServer { a.PlainLoginModule required username=broker password=p; };";
+    for (word, code) in [("Client", "zookeeper-acl-login"), ("broker", "brokers-denied")] {
+        let bad = good.replace(word, "typo");
+        assert_eq!(judged_after(Some(&with(good)), || with(&bad), ALLOWS_OTHER), format!("Refuse {code}"));
+        assert_eq!(judged_after(Some(&with(&bad)), || with(&bad), ALLOWS_OTHER), format!("Warn {code}"));
+    }
 }
