@@ -48,5 +48,8 @@ pub fn judge_security(plan: &Plan, running: &Running, loaded: &[(Role, Loaded)],
         let is_refused = is_proven && present.iter().all(|it| it.finding != finding);
         Some(if is_refused { Finding { weight: Weight::Refuse, ..finding } } else { finding })
     };
-    mistakes::find(config, |role| JvmSettings::planned(plan, role)).into_iter().filter_map(judge).collect()
+    let planned = |role| JvmSettings::planned(plan, role);
+    let mut found = mistakes::find(config, planned);
+    found.extend(mistakes::during_roll(config, runs_with, planned));
+    found.into_iter().filter_map(judge).collect()
 }

@@ -61,6 +61,47 @@ pub(crate) fn find(config: &Config, settings: impl Fn(Role) -> Option<JvmSetting
     found
 }
 
+/// What fails only while some nodes run with the `old` settings and others with the `new` ones. This node's JVMs stand
+/// for those of the others. Blocks.
+pub(crate) fn during_roll(
+    config: &Config,
+    old: impl Fn(Role) -> Option<JvmSettings>,
+    new: impl Fn(Role) -> Option<JvmSettings>,
+) -> Vec<Mistake> {
+    let judge = |(from, peers, to)| {
+        config.with_controllers().unwrap_or(config).nodes_with(from).nth(1)?;
+        let (clients, servers) = ([old(from)?, new(from)?], [old(to)?, new(to)?]);
+        let found = denied_across(&clients, peers, &servers)?;
+        Some(Mistake { finding: Finding { role: Some(to), ..found.finding }, ..found })
+    };
+    let connections = [
+        (Role::Kafka, Peers::Brokers, Role::Kafka),
+        (Role::Kafka, Peers::Controllers, Role::Controller),
+        (Role::Controller, Peers::Controllers, Role::Controller),
+    ];
+    let mut found: Vec<Mistake> = connections.into_iter().filter_map(judge).collect();
+    found.dedup_by(|one, other| one.finding == other.finding);
+    found
+}
+
+fn denied_across(clients: &[JvmSettings; 2], peers: Peers, servers: &[JvmSettings; 2]) -> Option<Mistake> {
+    let stranger = |(client, server): (&JvmSettings, &JvmSettings)| {
+        // A listener that only one side has is for `check_rolling`: `apply` also rehearses phases that never meet.
+        client.listener_to(peers).filter(|it| has_own_authorizer(server) && server.listeners().contains(it))?;
+        let user = client.principal(peers, server).ok().filter(|user| !server.is_super_user(user))?;
+        Some((condition(&user, server), user))
+    };
+    // `find` reports that, and its repair must not be refused.
+    if clients.iter().zip(servers).any(|pair| stranger(pair).is_some()) {
+        return None;
+    }
+    let ((when, doubt), user) = clients.iter().zip(servers.iter().rev()).find_map(stranger)?;
+    let text = format!("during a rolling restart some nodes connect as {user}, and the others deny that user {when}");
+    let remedy =
+        "first apply super.users with the old and the new principal, then change the login, then remove the old one";
+    Some(mistake("denied-during-roll", text, remedy.to_owned(), doubt))
+}
+
 fn mistake(code: &'static str, text: String, remedy: String, doubt: Doubt) -> Mistake {
     Mistake { finding: Finding::new(Weight::Warn, code, text, remedy), doubt }
 }
@@ -157,14 +198,14 @@ fn acl_without_login(config: &Config, broker: &JvmSettings) -> Option<Mistake> {
 
 /// An `SSL` listener looks secured, unlike a `PLAINTEXT` one.
 fn open_listeners(broker: &JvmSettings) -> Option<Mistake> {
-    let listeners =
-        broker.get("listeners").filter(|_| has_own_authorizer(broker) && broker.is_super_user(ANONYMOUS))?;
+    if !has_own_authorizer(broker) || !broker.is_super_user(ANONYMOUS) {
+        return None;
+    }
     let is_open = |it: &ControllerListener| {
         let is_optional = broker.on(it).get("ssl.client.auth") == Ok(Some("requested")) && !it.has_sasl();
         broker.is_anonymous(it).is_ok_and(|is_anonymous| is_anonymous || is_optional)
     };
-    let open: Vec<_> =
-        listeners.split(',').filter_map(|it| broker.listener(it.split(':').next()?)).filter(is_open).collect();
+    let open: Vec<_> = broker.listeners().into_iter().filter(is_open).collect();
     open.iter().find(|listener| listener.has_tls())?;
     let is_used =
         |peers| broker.listener_to(peers).is_some_and(|it| open.contains(&it) && broker.is_anonymous(&it) == Ok(true));

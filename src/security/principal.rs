@@ -96,6 +96,14 @@ impl JvmSettings {
         })
     }
 
+    pub fn listeners(&self) -> Vec<ControllerListener> {
+        self.get("listeners")
+            .unwrap_or_default()
+            .split(',')
+            .filter_map(|it| self.listener(it.split(':').next()?))
+            .collect()
+    }
+
     pub fn listener(&self, name: &str) -> Option<ControllerListener> {
         ControllerListener::in_map(self.get("listener.security.protocol.map").unwrap_or(DEFAULT_PROTOCOLS), name.trim())
     }

@@ -4,9 +4,13 @@ use std::fs;
 
 use kafka_node::checks::sorted;
 use kafka_node::cluster::watch::questions::{Answer, Ask};
-use kafka_node::config::{Running, StartedWith};
+use kafka_node::config::security::{KAFKA_LOGIN, STORE_PASSWORD, SecurityPhase};
+use kafka_node::config::{Config, Running, Source, StartedWith, load};
 use kafka_node::jvm::next_security::judge_security;
 use kafka_node::jvm::next_settings::{Occasion, judge_settings};
+use kafka_node::machine::chosen_security::in_phase;
+use kafka_node::model::MigrationPhase::{Brokers, Copying, Done, Enabled, Finalized};
+use kafka_node::model::Role;
 use kafka_node::plan::properties::parse;
 use kafka_node::plan::{Plan, make};
 use kafka_node::security::principal::Loaded;
@@ -39,9 +43,13 @@ const ALLOWS_OTHER: Ask = |_, _| Ok(Answer::ClusterActors(Some(vec!["User:other"
 fn plan(lines: &[&str]) -> Plan {
     let nodes = if lines.contains(&ALONE) { "" } else { THREE };
     let text = format!("{}\n{LOGINS}\n{nodes}", lines.join("\n")).replace("P.", "kafka.properties.");
+    planned(read("127.0.179.1", &text))
+}
+
+fn planned(config: Config) -> Plan {
     let mut facts = facts("17.0.2");
     facts.kafka.kafka = Some("3.9.1".to_owned());
-    make(read("127.0.179.1", &text), facts)
+    make(config, facts)
 }
 
 /// The findings about `lines`, while the JVMs run with `before`.
@@ -165,5 +173,55 @@ fn a_jvm_does_not_run_with_a_mistake_in_a_file_that_was_replaced() {
         let bad = good.replace(word, "typo");
         assert_eq!(judged_after(Some(&with(good)), || with(&bad), ALLOWS_OTHER), format!("Refuse {code}"));
         assert_eq!(judged_after(Some(&with(&bad)), || with(&bad), ALLOWS_OTHER), format!("Warn {code}"));
+    }
+}
+
+#[test]
+fn old_and_new_nodes_must_not_deny_each_other() {
+    let both = "P.listeners = 'PLAINTEXT://:9092,SASL_PLAINTEXT://:9094'";
+    let (moved, old) = ("P.security.inter.broker.protocol = 'SASL_PLAINTEXT'", "P.super.users = 'User:ANONYMOUS'");
+    let edits: [(&[&str], &[&str], Ask, &str); 7] = [
+        (&[both], &[both, moved, ACL, BROKER], DENIES, "Refuse denied-during-roll"),
+        (&[both, ACL, old], &[both, moved, ACL, ALL], ALLOWS_OTHER, "Refuse denied-during-roll"),
+        (&[both, ACL, old], &[both, moved, ACL, ALL], DENIES, "Warn denied-during-roll"),
+        (&[both, ACL, old], &[both, moved, ACL, ALL], ALLOWS_BROKER, ""),
+        (&[both], &[both, moved, ACL, ALL], DENIES, ""),
+        (&[ALONE, both], &[ALONE, both, moved, ACL, BROKER], DENIES, ""),
+        (&[SASL, ACL], &[SASL, ACL, BROKER], ALLOWS_OTHER, ""),
+    ];
+    for (before, lines, ask, expected) in edits {
+        assert_eq!(judged(Some(before), lines, ask), expected, "{before:?} to {lines:?}");
+    }
+}
+
+/// `apply` also judges later phases while the JVMs run with an early one.
+#[test]
+fn no_step_of_securing_or_of_a_secured_migration_has_a_finding() {
+    let bundle = tempfile::tempdir().expect("a directory");
+    for file in [KAFKA_LOGIN, STORE_PASSWORD] {
+        fs::write(bundle.path().join(file), "a.B required username=\"kafka-node\" password=p;").expect("written");
+    }
+    let combined = format!("{KRAFT}\ncontroller.combined = true");
+    let nodes = THREE.replace("}]", "}, { name = '127.0.179.4', id = 4, roles = ['kafka'] }]");
+    for (kind, node) in ["", KRAFT, &combined].into_iter().flat_map(|it| [(it, "127.0.179.1"), (it, "127.0.179.4")]) {
+        let path = bundle.path().join("kafka-node.toml");
+        fs::write(&path, format!("{kind}\n{nodes}\nsecurity = {{ enabled = true, bundle = {:?} }}", bundle.path()))
+            .expect("written");
+        let config = load(&Source { path, node: Some(node.to_owned()), host_names: Vec::new() }).expect("valid");
+        let mut plans = Vec::from(SecurityPhase::ALL.map(|it| planned(in_phase(&config, it).expect("valid"))));
+        for phase in [Enabled, Copying, Brokers, Finalized, Done].into_iter().filter(|_| kind.is_empty()) {
+            let origin = config.origin.in_phase(Some((phase, "MkU3OEVBNTcwNTJENDM2Qg".to_owned())));
+            plans.push(planned(origin.config().expect("valid")));
+        }
+        assert_eq!(plans.iter().rev().take(4).all(|it| it.service(Role::Controller).is_some()), node.ends_with('1'));
+        for (from, before) in plans.iter().enumerate() {
+            for (to, next) in plans.iter().enumerate() {
+                assert_eq!(
+                    judged_after(Some(before), || next.clone(), ALLOWS_OTHER),
+                    "",
+                    "{kind} {node}: {from} to {to}"
+                );
+            }
+        }
     }
 }
