@@ -50,6 +50,7 @@ pub fn judge_security(plan: &Plan, running: &Running, loaded: &[(Role, Loaded)],
     };
     let planned = |role| JvmSettings::planned(plan, role);
     let mut found = mistakes::find(config, planned);
+    found.extend(planned(Role::Kafka).and_then(|broker| mistakes::at_other_controllers(config, &broker)));
     found.extend(mistakes::during_roll(config, runs_with, planned));
     found.into_iter().filter_map(judge).collect()
 }

@@ -6,7 +6,7 @@
 //! Effects: through `principal`, which reads key stores and JAAS files.
 
 use crate::checks::{Finding, Weight};
-use crate::config::{Config, ControllerListener};
+use crate::config::{Config, ControllerListener, pairs};
 use crate::model::Role;
 
 use super::principal::{ANONYMOUS, JvmSettings, Peers};
@@ -59,6 +59,19 @@ pub(crate) fn find(config: &Config, settings: impl Fn(Role) -> Option<JvmSetting
         add(Role::Controller, wrong_authorizer(server));
     }
     found
+}
+
+/// Whether the controllers would deny the `broker` of a node that has none. Blocks.
+pub(crate) fn at_other_controllers(config: &Config, broker: &JvmSettings) -> Option<Mistake> {
+    let config = config.with_controllers().filter(|it| !it.this_node().roles.controller)?;
+    let found = config.nodes_with(Role::Controller).filter(|node| !node.leaves).find_map(|node| {
+        let server = JvmSettings::new(&pairs(&node.member_properties), None);
+        denied(broker, Peers::Controllers, &server, |user| unregistered(user, &server))
+    })?;
+    // Otherwise their list may be in a file that only their machines have.
+    let is_known = has_own_authorizer(broker) && config.controller.properties.iter().any(|it| it.key == "super.users");
+    let doubt = if is_known { found.doubt } else { Doubt::Always };
+    Some(Mistake { finding: Finding { role: Some(Role::Kafka), ..found.finding }, doubt })
 }
 
 /// What fails only while some nodes run with the `old` settings and others with the `new` ones. This node's JVMs stand

@@ -323,7 +323,7 @@ pub struct ControllerConfig {
     pub environment: Vec<Property>,
     /// `[controller.properties]` as written. `Node::member_properties` has the values for each node.
     #[serde(default, deserialize_with = "notation::properties")]
-    pub(super) properties: Vec<Property>,
+    pub properties: Vec<Property>,
 }
 
 /// `[controller] quorum`: how a node finds the controllers. Only DescribeQuorum tells what the running quorum is.

@@ -41,7 +41,7 @@ const ALLOWS_BROKER: Ask = |_, _| Ok(Answer::ClusterActors(Some(vec!["User:broke
 const ALLOWS_OTHER: Ask = |_, _| Ok(Answer::ClusterActors(Some(vec!["User:other".to_owned()])));
 
 fn plan(lines: &[&str]) -> Plan {
-    let nodes = if lines.contains(&ALONE) { "" } else { THREE };
+    let nodes = if lines.iter().any(|it| it.starts_with("node =")) { "" } else { THREE };
     let text = format!("{}\n{LOGINS}\n{nodes}", lines.join("\n")).replace("P.", "kafka.properties.");
     planned(read("127.0.179.1", &text))
 }
@@ -224,4 +224,16 @@ fn no_step_of_securing_or_of_a_secured_migration_has_a_finding() {
             }
         }
     }
+}
+
+#[test]
+fn a_broker_is_judged_by_the_super_users_of_controllers_on_other_nodes() {
+    let nodes = "node = [{ name = '127.0.179.1', id = 1, roles = ['kafka'] }, { name = '127.0.179.2', id = 2 }]";
+    let with = |list| [nodes, KRAFT, SASL, VOTE, STANDARD, BROKER, list];
+    let [good, bad] = ["voter", "other"].map(|user| format!("controller.properties.super.users = 'User:{user}'"));
+    assert_eq!(judged(None, &with(good.as_str()), SILENT), "");
+    assert_eq!(judged(None, &with(&bad), SILENT), "Refuse brokers-denied");
+    assert_eq!(judged(Some(&with(&good)), &with(&bad), ALLOWS_OTHER), "Refuse brokers-denied");
+    assert_eq!(judged(Some(&with(&good)), &with(&bad), DENIES), "Warn brokers-denied");
+    assert_eq!(judged(Some(&with("")), &with(""), ALLOWS_OTHER), "Warn brokers-denied");
 }
