@@ -84,7 +84,8 @@ pub(crate) fn during_roll(
     let judge = |(from, peers, to)| {
         config.with_controllers().unwrap_or(config).nodes_with(from).nth(1)?;
         let (clients, servers) = ([old(from)?, new(from)?], [old(to)?, new(to)?]);
-        let found = denied_across(&clients, peers, &servers)?;
+        let untrusted = (clients[0].distrusts(peers, &servers[1]) == Some(true)).then(|| new_authority(config));
+        let found = untrusted.or_else(|| denied_across(&clients, peers, &servers))?;
         Some(Mistake { finding: Finding { role: Some(to), ..found.finding }, ..found })
     };
     let connections = [
@@ -95,6 +96,15 @@ pub(crate) fn during_roll(
     let mut found: Vec<Mistake> = connections.into_iter().filter_map(judge).collect();
     found.dedup_by(|one, other| one.finding == other.finding);
     found
+}
+
+fn new_authority(config: &Config) -> Mistake {
+    let text = "the certificate is from an authority that this node did not trust at its start: after a restart the other nodes would reject it";
+    let remedy =
+        "go back to a certificate of the old authority, and run kafka-node roll restart with the new trust store first";
+    // An operator who manages the stores may have reloaded them with `kafka-configs.sh`.
+    let doubt = if config.security.enabled { Doubt::None } else { Doubt::Always };
+    mistake("authority-not-loaded", text.to_owned(), remedy.to_owned(), doubt)
 }
 
 fn denied_across(clients: &[JvmSettings; 2], peers: Peers, servers: &[JvmSettings; 2]) -> Option<Mistake> {

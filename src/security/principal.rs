@@ -4,6 +4,7 @@
 //! Effects: through `file`, which reads key stores, JAAS files and the files of config providers.
 
 use serde::{Deserialize, Serialize};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::config::{CONTROLLER_MECHANISM, ControllerListener, DEFAULT_PROTOCOLS, MECHANISMS};
 use crate::model::Role;
@@ -11,8 +12,10 @@ use crate::plan::Plan;
 use crate::plan::properties::parse;
 
 use super::access::{AccessError, LoginSettings, Settings};
+use super::chain::{Issuers, Trust};
 use super::file::read_file;
 use super::jaas::{self, JaasFile};
+use super::keystore::Certificates;
 use super::providers::resolved;
 use super::{keystore_cache, tls};
 
@@ -35,6 +38,8 @@ pub struct Loaded {
     /// Its user or subject, by [`Peers`].
     names: [Option<String>; 2],
     has_zookeeper_login: Option<bool>,
+    /// The certificates of its trust store, by [`Peers`].
+    trusted: [Option<Vec<Vec<u8>>>; 2],
 }
 
 impl Loaded {
@@ -45,6 +50,11 @@ impl Loaded {
         Loaded {
             names: peers.map(|peers| jvm.name(peers, &jvm.listener_to(peers)?).ok()),
             has_zookeeper_login: jvm.has_zookeeper_login(),
+            trusted: peers.map(|peers| {
+                let store =
+                    jvm.store(&jvm.listener_to(peers).filter(ControllerListener::has_tls)?, "truststore").ok()?;
+                Some(store.trusted.iter().map(|it| it.to_vec()).collect())
+            }),
         }
     }
 }
@@ -139,6 +149,23 @@ impl JvmSettings {
         })
     }
 
+    /// Whether this running JVM knows no authority of the keys with which `server` would start. Blocks.
+    pub fn distrusts(&self, peers: Peers, server: &JvmSettings) -> Option<bool> {
+        let loaded = self.loaded.trusted[peers as usize].clone()?;
+        let certificates: Vec<_> = loaded.into_iter().map(CertificateDer::from).collect();
+        let trust = Some(Trust { certificates: &certificates, issuers: Issuers::Any });
+        let keys = server.store(&self.listener_to(peers)?, "keystore").ok()?.identities;
+        let is_unknown =
+            |key| tls::problems(key, trust, None, UnixTime::now()).contains(&AccessError::UnknownAuthority);
+        Some(!keys.is_empty() && keys.iter().all(is_unknown))
+    }
+
+    fn store(&self, listener: &ControllerListener, kind: &str) -> Result<Certificates, AccessError> {
+        let store =
+            self.on(listener).store(kind)?.ok_or_else(|| unknown(&format!("ssl.{kind}.location is not set")))?;
+        keystore_cache::read(&store, store.bytes(&mut read_file)?).map_err(|error| store.error(error))
+    }
+
     fn name(&self, peers: Peers, listener: &ControllerListener) -> Result<String, AccessError> {
         match &self.loaded.names[peers as usize] {
             Some(name) => Ok(name.clone()),
@@ -174,8 +201,7 @@ impl JvmSettings {
     }
 
     fn subject(&self, listener: &ControllerListener) -> Result<String, AccessError> {
-        let store = self.on(listener).store("keystore")?.ok_or_else(|| unknown("ssl.keystore.location is not set"))?;
-        let keys = keystore_cache::read(&store, store.bytes(&mut read_file)?).map_err(|error| store.error(error))?;
+        let keys = self.store(listener, "keystore")?;
         let mut subjects = keys.identities.iter().map(|key| tls::subject(key.chain.first()?));
         let first = subjects.next().flatten().filter(|first| subjects.all(|other| other.as_ref() == Some(first)));
         first.ok_or_else(|| unknown("the key store has no readable subject, or several"))

@@ -170,7 +170,7 @@ impl Directory<'_> {
         if read::problem(&own, &authority.trusted, node, self.now).is_some() {
             return Err(about(
                 ca,
-                "the nodes do not trust this authority yet; add it with kafka-node cert trust first",
+                "the nodes do not trust this authority yet; first add it with kafka-node cert trust, copy the bundles, and run kafka-node roll restart",
             ));
         }
         self.complete_clients(&authority)?;

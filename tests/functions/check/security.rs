@@ -1,6 +1,7 @@
 //! Security settings that are refused, and similar ones with which a cluster works.
 
 use std::fs;
+use std::process::Command;
 
 use kafka_node::checks::sorted;
 use kafka_node::cluster::watch::questions::{Answer, Ask};
@@ -236,4 +237,29 @@ fn a_broker_is_judged_by_the_super_users_of_controllers_on_other_nodes() {
     assert_eq!(judged(Some(&with(&good)), &with(&bad), ALLOWS_OTHER), "Refuse brokers-denied");
     assert_eq!(judged(Some(&with(&good)), &with(&bad), DENIES), "Warn brokers-denied");
     assert_eq!(judged(Some(&with("")), &with(""), ALLOWS_OTHER), "Warn brokers-denied");
+}
+
+#[test]
+fn another_authority_needs_a_restart_with_its_trust_store_first() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("kafka-node.toml");
+    fs::write(
+        &path,
+        format!("{THREE}\nsecurity = {{ enabled = true, bundle = {:?} }}", dir.path().join("certs/{node}")),
+    )
+    .expect("written");
+    let source = Source { path, node: Some("127.0.179.1".to_owned()), host_names: Vec::new() };
+    let after = |script: &str| {
+        let script = format!("cert() {{ \"$0\" --config kafka-node.toml cert \"$@\"; }}\n{script}");
+        let args = ["-ec", &script, env!("CARGO_BIN_EXE_kafka-node"), "IP:127.0.179.1"];
+        let output = Command::new("sh").args(args).current_dir(&dir).output().expect("a shell");
+        assert!(output.status.success(), "{output:?}");
+        planned(load(&source).expect("valid"))
+    };
+    let plan = after(concat!(include_str!("../../stores/foreign.sh"), "cert create"));
+    let import = "cert trust root.pem; cert import 127.0.179.1 --cert ec.pem --key ec.key --ca root.pem";
+    let back = "rm certs/127.0.179.1/keystore.p12; cert create";
+    for (script, expected) in [("cert renew", ""), (import, "Refuse authority-not-loaded"), (back, ""), (import, "")] {
+        assert_eq!(judged_after(Some(&plan), || after(script), DENIES), expected, "{script}");
+    }
 }
