@@ -155,7 +155,7 @@ fn the_role_makes_and_copies_bundles_once_adds_a_node_and_makes_no_second_author
     let environment = json!({ "PATH": "{{ playbook_dir }}:/usr/bin:/bin" });
     let play = json!([{ "hosts": "kafka", "any_errors_fatal": true, "gather_facts": false, "environment": environment, "tasks": tasks }]);
     fs::write(at("play.yml"), play.to_string()).expect("written");
-    let run = |hosts: serde_json::Value, certs: &str| {
+    let run = |hosts: serde_json::Value, certs: &str, limit: &str| {
         fs::write(at("inventory.json"), json!({ "kafka": { "hosts": hosts } }).to_string()).expect("written");
         let variables = json!({
             "ansible_python_interpreter": "{{ ansible_playbook_python }}",
@@ -164,25 +164,45 @@ fn the_role_makes_and_copies_bundles_once_adds_a_node_and_makes_no_second_author
             "kafka_node_owner": { "user": nix::unistd::getuid().to_string(), "group": nix::unistd::getgid().to_string() },
         });
         let mut ansible = Command::new("ansible-playbook");
-        ansible.args(["--connection=local", "--inventory=inventory.json", "play.yml", "--diff", "-vvv"]);
+        ansible.args([
+            "--connection=local",
+            "--inventory=inventory.json",
+            "play.yml",
+            "--diff",
+            "-vvv",
+            "--limit",
+            limit,
+        ]);
         ansible.args(["--extra-vars", &variables.to_string()]).current_dir(dir.path()).env("HOME", dir.path());
         ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
         let said = ansible.stdin(Stdio::null()).output().expect("Ansible");
         (said.status.success(), String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
     };
     let read = |name: &str| fs::read(at(name)).expect(name);
-    let (is_done, said) = run(json!({ "k1": { "kafka_node_id": 1 } }), "certs");
+    let (is_done, said) = run(json!({ "k1": { "kafka_node_id": 1 } }), "certs", "all");
     assert!(is_done && !said.contains(String::from_utf8_lossy(&read("hosts/k1/store.password")).trim()), "{said}");
 
     // The first host runs the command, so nothing changes for k1.
     let both =
         json!({ "k0": { "kafka_node_id": 2, "kafka_node_entry": { "name": "new" } }, "k1": { "kafka_node_id": 1 } });
-    let (is_done, said) = run(both.clone(), "certs");
+    let (is_done, said) = run(both.clone(), "certs", "all");
     assert!(is_done && said.lines().any(|line| line.starts_with("k1 ") && line.contains("changed=0")), "{said}");
     assert_eq!(read("hosts/new/keystore.p12"), read("certs/new/keystore.p12"));
     assert_eq!(read("hosts/new/kafka.login"), read("hosts/k1/kafka.login"));
 
     fs::remove_dir_all(at("hosts/new")).expect("removed");
-    let (is_done, said) = run(both, "lost");
+    let (is_done, said) = run(both.clone(), "lost", "k0");
+    assert!(!is_done && said.contains("only a run for all hosts") && !at("lost").exists(), "{said}");
+
+    fs::write(at("k1.toml"), "node = [{ name = 'k1', id = 1 }]").expect("written");
+    let renew = "cp -r certs backup && ./kafka-node --config k1.toml cert renew";
+    assert!(Command::new("sh").args(["-c", renew]).current_dir(&dir).output().expect("a shell").status.success());
+    let (is_done, said) = run(both.clone(), "certs", "k1");
+    assert!(is_done, "{said}");
+    let (is_done, said) = run(both.clone(), "backup", "k1");
+    assert!(!is_done && said.contains("is newer than"), "{said}");
+    assert_eq!(read("hosts/k1/keystore.p12"), read("certs/k1/keystore.p12"));
+
+    let (is_done, said) = run(both, "lost", "all");
     assert!(!is_done && said.contains("Restore that directory") && !at("lost").exists(), "{said}");
 }

@@ -82,7 +82,7 @@ fn random() -> Result<[u8; 16]> {
     Ok(random.expose())
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

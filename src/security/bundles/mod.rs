@@ -18,6 +18,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
+use ring::digest::{SHA256, digest};
 use thiserror::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
@@ -320,15 +321,27 @@ impl Directory<'_> {
 
     fn add(&mut self, file: &Path, content: &[u8], mode: u32) -> Result<()> {
         if !file.exists() {
+            self.remember(file, content)?;
             create_whole(file, content, mode).map_err(|error| about(file, error))?;
             self.changes.written.push((file.to_owned(), false));
         }
         Ok(())
     }
 
+    /// Keeps the digest of each store. The Ansible role replaces no other store, which may be a newer one.
+    fn remember(&self, file: &Path, content: &[u8]) -> Result<()> {
+        if !file.ends_with(KEY_STORE) && !file.ends_with(TRUST_STORE) {
+            return Ok(());
+        }
+        let all = self.path.join(AUTHORITY).join("stores");
+        let mark = all.join(issue::hex(digest(&SHA256, content).as_ref()));
+        make_directory(&all).and_then(|()| fs::write(&mark, "")).map_err(|error| about(&mark, error))
+    }
+
     /// Keeps the owner, because a node may run with this very file.
     fn replace(&mut self, file: &Path, content: &[u8]) -> Result<()> {
         if !is_missing(file) {
+            self.remember(file, content)?;
             edit_whole(file, content).map_err(|error| about(file, error))?;
             self.changes.written.push((file.to_owned(), true));
         }

@@ -19,6 +19,34 @@
     login: "{{ kafka_node_certs_path }}/{{ kafka_node_name }}/kafka.login"
   when: kafka_node_login.stat.exists
 
+- name: Check that no host outside this run can have another authority
+  ansible.builtin.assert:
+    that: kafka_node_has_all_hosts | bool or (kafka_node_certs_path ~ '/authority') is directory
+    fail_msg: >-
+      {{ kafka_node_certs_path }} has no authority, and only a run for all hosts makes one.
+      Restore that directory on the control machine, or run without --limit and serial.
+    quiet: true
+
+- name: Look for the stores on the host
+  ansible.builtin.stat:
+    path: "{{ kafka_node_bundle }}/{{ item }}"
+    follow: true
+    checksum_algorithm: sha256
+  loop: [keystore.p12, truststore.p12]
+  register: kafka_node_stores
+
+# An old copy of the directory would undo a renewal.
+- name: Check that this directory has made those stores
+  ansible.builtin.assert:
+    that: (kafka_node_certs_path ~ '/authority/stores/' ~ item.checksum) is file
+    fail_msg: >-
+      {{ item.path }} is newer than {{ kafka_node_certs_path }}, or from elsewhere.
+      Use the latest copy of that directory, or remove the file from the host to have it replaced.
+    quiet: true
+  loop: "{{ kafka_node_stores.results | map(attribute='stat') | selectattr('exists') | list }}"
+  loop_control:
+    label: "{{ item.path }}"
+
 - name: Make the missing bundles on the control machine
   delegate_to: localhost
   become: false
