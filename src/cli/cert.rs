@@ -155,7 +155,7 @@ fn show(directory: &Directory<'_>, prefers_installed: bool, json: bool) -> Exit 
         return fail(Exit::No, &format!("error: {path} has no readable bundle; kafka-node cert create makes them"));
     }
     let key = |it: &Summary| (it.expires.clone(), it.node.clone(), it.subject.clone());
-    all.sort_by_key(key);
+    all.sort_by_key(|it| (key(it), it.problem.is_none()));
     all.dedup_by_key(|it| key(it));
     let row = |it: &Summary| {
         let names = if it.names.is_empty() { it.subject.clone() } else { it.names.join(", ") };

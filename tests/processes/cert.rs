@@ -166,3 +166,21 @@ fn check_names_the_command_for_a_missing_bundle() {
     let said = Desk::new(ONE).run("--node=one check", 1, "kafka-node cert create");
     assert_eq!(said.matches("secret-unreadable").count(), 1, "{said}");
 }
+
+#[test]
+fn a_renewed_root_replaces_the_old_one_and_an_unused_one_may_expire() {
+    let desk = Desk::new(ONE);
+    desk.shell(include_str!("../stores/foreign.sh"));
+    desk.shell(
+        "openssl req -x509 -key root.key -subj /CN=root -days 3000 -out new.pem
+        openssl req -new -key rsa.key -subj /CN=gone | openssl x509 -req -signkey rsa.key -days -1 -out gone.pem",
+    );
+    for ca in ["root", "new", "root"] {
+        desk.run(&format!("cert import one --cert ec.pem --key ec.key --ca {ca}.pem"), 0, "");
+    }
+    desk.run("cert trust root.pem", 0, "");
+    desk.shell("cmp new.pem certs/ca.pem");
+    assert!(desk.shown(None)["days_left"].as_i64() > Some(2900));
+    desk.run("cert trust gone.pem", 0, "");
+    desk.run("cert show", 0, "CN=gone");
+}

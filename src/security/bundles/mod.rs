@@ -167,12 +167,18 @@ impl Directory<'_> {
             None if self.is_new()? => self.begin(&given, None)?,
             None => {}
         }
-        let authority = self.open()?;
+        let mut authority = self.open()?;
         if read::problem(&own, &authority.trusted, node, self.now).is_some() {
             return Err(about(
                 ca,
                 "the nodes do not trust this authority yet; first add it with kafka-node cert trust, copy the bundles, and run kafka-node roll restart",
             ));
+        }
+        let renewed = read::renewed(&authority.trusted, &given);
+        if renewed != authority.trusted {
+            authority.trusted = renewed;
+            self.spread_trust(&authority)?;
+            self.changes.notes.push(format!("The authority was renewed too. Give clients the new {CA}."));
         }
         self.complete_clients(&authority)?;
         self.replace_key(&authority, node, &own)
@@ -181,7 +187,7 @@ impl Directory<'_> {
     /// Adds authorities to all trust stores.
     pub fn trust(&mut self, ca: &Path) -> Result<()> {
         let mut authority = self.open()?;
-        authority.trusted = read::unique(authority.trusted.iter().chain(&read::pem_certificates(ca)?));
+        authority.trusted = read::renewed(&[authority.trusted, read::pem_certificates(ca)?].concat(), &[]);
         self.spread_trust(&authority)?;
         self.changes.notes.push(format!(
             "Before a node uses this authority, run kafka-node roll restart, and give clients the new {CA} or {TRUST_STORE}."

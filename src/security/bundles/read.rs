@@ -35,6 +35,9 @@ pub(crate) struct Summary {
 pub(crate) fn summaries(bundle: &Path, node: &Node, now: UnixTime) -> Result<Vec<Summary>> {
     let password = String::from_utf8_lossy(&read_file(&bundle.join(STORE_PASSWORD))?).trim().to_owned();
     let (own, trusted) = (identity(bundle, &password)?, store(&bundle.join(TRUST_STORE), &password)?.trusted);
+    let valid =
+        Vec::from_iter(trusted.iter().filter(|it| tls::expiry(it) >= Some(now.as_secs().cast_signed())).cloned());
+    let needs_expired = problem(&own, &valid, node, now).is_some();
     let summary = |der: &Der, file: &str| {
         let expires = tls::expiry(der).unwrap_or_default().max(0);
         let days_left = (expires - now.as_secs().cast_signed()).div_euclid(DAY.into());
@@ -45,7 +48,7 @@ pub(crate) fn summaries(bundle: &Path, node: &Node, now: UnixTime) -> Result<Vec
             names: names_in(der),
             expires: format!("{}Z", date_and_time(expires.cast_unsigned())),
             days_left,
-            problem: (days_left < 0).then(|| "the authority has expired".to_owned()),
+            problem: (days_left < 0 && needs_expired).then(|| "the authority has expired".to_owned()),
         }
     };
     let problem = problem(&own, &trusted, node, now).map(|it| it.to_string());
@@ -139,4 +142,12 @@ pub(super) fn pem_identity(certificate: &Path, key: &Path, authorities: &[Der]) 
 pub(super) fn unique<'a>(all: impl Iterator<Item = &'a Der>) -> Vec<Der> {
     let mut seen = std::collections::BTreeSet::new();
     all.filter(|it| seen.insert(it.to_vec())).cloned().collect()
+}
+
+/// Replaces each authority that `given` has with the same subject and key, and a later expiry.
+pub(super) fn renewed(trusted: &[Der], given: &[Der]) -> Vec<Der> {
+    let owner = |der: &Der| chain::parse(der).ok().map(|it| [it.subject().as_raw(), it.public_key().raw].concat());
+    unique(trusted.iter().filter_map(|old| {
+        given.iter().chain(trusted).filter(|it| owner(it) == owner(old)).max_by_key(|it| tls::expiry(it))
+    }))
 }
