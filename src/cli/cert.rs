@@ -55,13 +55,13 @@ enum CertCommand {
         /// PEM file with the private key, not encrypted
         #[arg(long, value_name = "FILE")]
         key: PathBuf,
-        /// PEM file with the certificate of the authority
+        /// PEM file with the root certificate of the authority
         #[arg(long, value_name = "FILE")]
         ca: PathBuf,
     },
     /// Add an authority to all trust stores, before existing nodes change to it
     Trust {
-        /// PEM file with the certificate of the authority
+        /// PEM file with the root certificate of the authority
         file: PathBuf,
     },
     /// Show when the certificates on this machine expire; the default

@@ -146,6 +146,7 @@ fn import_takes_pem_as_people_save_it_and_refuses_what_would_not_work() {
     import("one", "ec.pem", "sealed.key", 1, "encrypted");
     import("one", "ec.key", "ec.pem", 1, "expected certificates");
     import("one", "alone.pem", "ec.key", 1, "intermediate certificate is missing");
+    desk.run("cert import one --cert alone.pem --key ec.key --ca middle.pem", 1, "lacks the root");
     assert!(!desk.at("certs").exists());
     import("one", "rsa.pem", "rsa.key", 0, "created");
     assert_eq!(desk.shown(Some("one"))["subject"], "CN=rsa");

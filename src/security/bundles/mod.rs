@@ -158,9 +158,10 @@ impl Directory<'_> {
     pub fn import(&mut self, node: &Node, certificate: &Path, key: &Path, ca: &Path) -> Result<()> {
         let given = read::pem_certificates(ca)?;
         let own = read::pem_identity(certificate, key, &given)?;
-        match read::problem(&own, &given, node, self.now) {
+        match read::problem(&own, &read::roots(&given), node, self.now) {
             Some(AccessError::UnknownAuthority) => {
-                let text = "no authority in --ca has issued it, or an intermediate certificate is missing";
+                let text =
+                    "--ca lacks the root certificate of its authority, or an intermediate certificate is missing";
                 return Err(about(certificate, text));
             }
             Some(problem) => return Err(about(certificate, problem)),
@@ -168,7 +169,7 @@ impl Directory<'_> {
             None => {}
         }
         let mut authority = self.open()?;
-        if read::problem(&own, &authority.trusted, node, self.now).is_some() {
+        if read::problem(&own, &read::roots(&authority.trusted), node, self.now).is_some() {
             return Err(about(
                 ca,
                 "the nodes do not trust this authority yet; first add it with kafka-node cert trust, copy the bundles, and run kafka-node roll restart",

@@ -151,3 +151,8 @@ pub(super) fn renewed(trusted: &[Der], given: &[Der]) -> Vec<Der> {
         given.iter().chain(trusted).filter(|it| owner(it) == owner(old)).max_by_key(|it| tls::expiry(it))
     }))
 }
+
+/// OpenSSL, unlike Java, accepts only a chain that ends at one of these.
+pub(super) fn roots(all: &[Der]) -> Vec<Der> {
+    all.iter().filter(|it| chain::parse(it).is_ok_and(|it| it.subject() == it.issuer())).cloned().collect()
+}
