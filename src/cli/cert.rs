@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
-use tokio_rustls::rustls::pki_types::UnixTime;
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 
 use crate::config::{self, Config, Node, Source};
 use crate::security::bundles::{CertError, Changes, Directory, FILES, Summary, summaries};
@@ -30,17 +30,17 @@ enum CertCommand {
     /// Create the authority, a bundle for each node, and the files for clients
     ///
     /// Creates only what is missing, so run it again after you have added a node.
-    Create(Lifetime),
+    Create(Contents),
     /// Replace the keys and certificates of nodes
     ///
-    /// Passwords stay. A node needs a restart only if it has got a new name. If the authority would expire before the
-    /// new certificates, it is renewed too, with the same key.
+    /// Passwords and names stay. A node needs a restart only if it has got a new name. If the authority would expire
+    /// before the new certificates, it is renewed too, with the same key.
     Renew {
         /// Nodes to renew [default: all]
         #[arg(value_name = "NODE")]
         names: Vec<String>,
         #[command(flatten)]
-        lifetime: Lifetime,
+        contents: Contents,
     },
     /// Create or renew a bundle with a certificate from another authority
     ///
@@ -73,10 +73,18 @@ enum CertCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-struct Lifetime {
+struct Contents {
     /// Days for which a node's certificate is valid
     #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u32).range(1..=3600))]
     days: u32,
+    /// Further name or address by which clients connect; can be repeated
+    #[arg(long = "name", value_name = "HOST", value_parser = host)]
+    hosts: Vec<String>,
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let name = ServerName::try_from(text.trim_matches(['[', ']', '.']));
+    name.map(|it| it.to_str().to_ascii_lowercase()).or(Err("expected one host name or IP address, without a port"))
 }
 
 pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
@@ -96,11 +104,11 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
     };
     let result = match args.command.as_ref().unwrap_or(&CertCommand::Show { json: false }) {
         CertCommand::Show { json } => return show(&directory, args.dir.is_none(), *json),
-        CertCommand::Create(lifetime) => directory.create(lifetime.days),
-        CertCommand::Renew { names, lifetime } => {
+        CertCommand::Create(contents) => directory.create(contents.days, &contents.hosts),
+        CertCommand::Renew { names, contents } => {
             let named: Result<Vec<&Node>, _> = names.iter().map(find).collect();
             let chosen = if names.is_empty() { Ok(nodes.iter().collect()) } else { named };
-            chosen.and_then(|chosen| directory.renew(&chosen, lifetime.days))
+            chosen.and_then(|chosen| directory.renew(&chosen, contents.days, &contents.hosts))
         }
         CertCommand::Import { name, cert, key, ca } => find(name).and_then(|it| directory.import(it, cert, key, ca)),
         CertCommand::Trust { file } => directory.trust(file),

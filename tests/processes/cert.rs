@@ -97,9 +97,9 @@ fn a_cluster_never_gets_a_second_authority() {
 }
 
 #[test]
-fn renew_keeps_the_names_unless_one_is_missing() {
+fn renew_keeps_the_names_and_adds_new_ones() {
     let desk = Desk::new(ONE);
-    desk.run("cert create --days 5", 0, "");
+    desk.run("cert create --days 5 --name LB.example", 0, "");
     let before = desk.shown(Some("one"));
     desk.shell("chmod 640 certs/one/keystore.p12");
     desk.configure(&ONE.replace("One.example", "address"));
@@ -112,7 +112,10 @@ fn renew_keeps_the_names_unless_one_is_missing() {
     desk.run("cert create", 0, "\nwarning: one: ");
     desk.run("cert show", 1, "not valid for new.example");
     desk.run("cert renew", 0, "roll restart");
-    desk.run("cert show", 0, "new.example");
+    desk.run("cert create --name 127.0.0.9", 0, "lacks the name 127.0.0.9");
+    desk.run("cert renew --name lb:9094", 2, "without a port");
+    desk.run("cert renew --name 127.0.0.9", 0, "roll restart");
+    desk.run("cert show", 0, "127.0.0.2, 127.0.0.9, lb.example, new.example, one, one.example");
 }
 
 #[test]

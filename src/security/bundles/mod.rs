@@ -100,7 +100,7 @@ struct Authority {
 
 impl Directory<'_> {
     /// Makes what is missing, and replaces nothing.
-    pub fn create(&mut self, days: u32) -> Result<()> {
+    pub fn create(&mut self, days: u32, hosts: &[String]) -> Result<()> {
         if self.is_new()? {
             let signer = Signer::generate()?;
             self.begin(&[signer.own_certificate(self.now)?], Some(&signer))?;
@@ -116,11 +116,13 @@ impl Directory<'_> {
                         let text = format!("the authority expires in {left} days; run kafka-node cert renew first");
                         return Err(CertError::Refused(text));
                     }
-                    signer.issue(node.name.as_str(), &read::names_of(node), self.now, days)?
+                    signer.issue(node.name.as_str(), &read::names_of(node, hosts), self.now, days)?
                 }
             };
             self.complete_bundle(&authority, node, &own)?;
-            if let Some(problem) = read::problem(&own, &authority.trusted, node, self.now) {
+            let lacking = hosts.iter().find(|host| !read::names_in(&own.chain[0]).contains(host));
+            let problem = read::problem(&own, &authority.trusted, node, self.now).map(|it| it.to_string());
+            if let Some(problem) = problem.or(lacking.map(|host| format!("the certificate lacks the name {host}"))) {
                 self.changes.notes.push(format!("warning: {}: {problem} (see kafka-node cert renew)", node.name));
             }
         }
@@ -128,7 +130,7 @@ impl Directory<'_> {
     }
 
     /// Gives these nodes new keys and certificates.
-    pub fn renew(&mut self, nodes: &[&Node], days: u32) -> Result<()> {
+    pub fn renew(&mut self, nodes: &[&Node], days: u32, hosts: &[String]) -> Result<()> {
         let mut authority = self.open()?;
         for node in nodes {
             let (signer, index, left) = self.signer(&authority, node)?;
@@ -145,10 +147,9 @@ impl Directory<'_> {
                 ));
                 self.spread_trust(&authority)?;
             }
-            // Kafka reloads a certificate only with the same names, so those that are no longer needed stay.
-            let needed = read::names_of(node);
-            let kept = old.map(|old| read::names_in(&old.chain[0]));
-            let names = kept.filter(|kept| needed.iter().all(|name| kept.contains(name))).unwrap_or(needed);
+            // Clients may still use the old names, and Kafka reloads no certificate that lacks one.
+            let kept = old.map(|old| read::names_in(&old.chain[0])).unwrap_or_default();
+            let names = read::names_of(node, &[&kept, hosts].concat());
             self.replace_key(&authority, node, &signer.issue(node.name.as_str(), &names, self.now, days)?)?;
         }
         Ok(())
@@ -308,7 +309,7 @@ impl Directory<'_> {
             let names = |it: &Identity| (tls::subject(&it.chain[0]), read::names_in(&it.chain[0]));
             self.changes.notes.push(match names(&old) == names(new) {
                 true => format!(
-                    "{} serves the new certificate a minute after it has the file, without a restart.",
+                    "{} serves the new certificate a minute after it has the file, without a restart, if it already serves these names.",
                     node.name
                 ),
                 false => format!("{} needs kafka-node roll restart, because its names have changed.", node.name),

@@ -76,8 +76,8 @@ pub(super) fn problem(own: &Identity, trusted: &[Der], node: &Node, now: UnixTim
 }
 
 /// The names for a new certificate.
-pub(super) fn names_of(node: &Node) -> Vec<String> {
-    sorted(hosts(node, |_| true).chain([node.name.as_str().to_ascii_lowercase()]))
+pub(super) fn names_of(node: &Node, more: &[String]) -> Vec<String> {
+    sorted(hosts(node, |_| true).chain([node.name.as_str().to_ascii_lowercase()]).chain(more.iter().cloned()))
 }
 
 fn hosts(node: &Node, counts: fn(&Listener) -> bool) -> impl Iterator<Item = String> {
