@@ -29,7 +29,7 @@ pub(super) struct CertArgs {
 enum CertCommand {
     /// Create the authority, a bundle for each node, and the files for clients
     ///
-    /// Creates only what is missing, so run it again after you have added a node.
+    /// Keeps existing certificates, and undoes edits of the logins. Run it again after you have added a node.
     Create(Contents),
     /// Replace the keys and certificates of nodes
     ///

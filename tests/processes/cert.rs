@@ -188,3 +188,12 @@ fn a_renewed_root_replaces_the_old_one_and_an_unused_one_may_expire() {
     desk.run("cert trust gone.pem", 0, "");
     desk.run("cert show", 0, "CN=gone");
 }
+
+#[test]
+fn create_spreads_changed_passwords() {
+    let desk = Desk::new(ONE);
+    desk.run("cert create", 0, "");
+    desk.shell(r#"sed -i '/"store"/!s/: "[^"]*"/: "q7Zx"/' certs/authority/secrets.json"#);
+    assert!(!desk.run("cert create", 0, "stop all nodes").contains("q7Zx"));
+    desk.shell("for file in admin.properties one/kafka.login one/zookeeper.jaas; do grep q7Zx certs/$file; done");
+}

@@ -99,7 +99,7 @@ struct Authority {
 }
 
 impl Directory<'_> {
-    /// Makes what is missing, and replaces nothing.
+    /// Makes what is missing, and corrects what differs from `authority/`. It replaces no key.
     pub fn create(&mut self, days: u32, hosts: &[String]) -> Result<()> {
         if self.is_new()? {
             let signer = Signer::generate()?;
@@ -292,7 +292,7 @@ impl Directory<'_> {
         let store = self.path.join(TRUST_STORE);
         self.add(&self.path.join(CA), &pem_of(trusted), 0o644)?;
         self.add(&store, &issue::trust_store(trusted, PUBLIC_PASSWORD)?, 0o644)?;
-        self.add(&self.path.join(ADMIN), secrets.admin_properties(&store.to_string_lossy()).as_bytes(), 0o600)
+        self.set(&self.path.join(ADMIN), &secrets.admin_properties(&store.to_string_lossy()))
     }
 
     fn complete_bundle(&mut self, authority: &Authority, node: &Node, own: &Identity) -> Result<()> {
@@ -300,7 +300,15 @@ impl Directory<'_> {
         make_directory(&bundle).map_err(|error| about(&bundle, error))?;
         self.add(&bundle.join(KEY_STORE), &issue::key_store(own, &secrets.store)?, 0o600)?;
         self.add(&bundle.join(TRUST_STORE), &issue::trust_store(trusted, &secrets.store)?, 0o600)?;
-        secrets.files().iter().try_for_each(|(name, text)| self.add(&bundle.join(name), text.as_bytes(), 0o600))
+        for (name, text) in secrets.files() {
+            let file = bundle.join(name);
+            if read_file(&file).is_ok_and(|old| !old.is_empty() && old != text.as_bytes()) {
+                let help = "if a password has changed, stop all nodes before one starts with it";
+                self.changes.notes.push(format!("warning: {}: {name} differed from {SECRETS}; {help}", node.name));
+            }
+            self.set(&file, &text)?;
+        }
+        Ok(())
     }
 
     fn replace_key(&mut self, authority: &Authority, node: &Node, new: &Identity) -> Result<()> {
@@ -325,6 +333,13 @@ impl Directory<'_> {
         self.replace(&self.path.join(TRUST_STORE), &issue::trust_store(trusted, PUBLIC_PASSWORD)?)?;
         self.replace(&self.path.join(CA), &pem_of(trusted))?;
         self.replace(&self.path.join(AUTHORITY).join(CA), &pem_of(trusted))
+    }
+
+    fn set(&mut self, file: &Path, secret: &str) -> Result<()> {
+        match read_file(file) {
+            Ok(old) if old != secret.as_bytes() => self.replace(file, secret.as_bytes()),
+            Ok(_) | Err(_) => self.add(file, secret.as_bytes(), 0o600),
+        }
     }
 
     fn add(&mut self, file: &Path, content: &[u8], mode: u32) -> Result<()> {

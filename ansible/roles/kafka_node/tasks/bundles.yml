@@ -74,7 +74,7 @@
       ansible.builtin.command:
         argv: [kafka-node, --config, "{{ kafka_node_scratch.path }}/kafka-node.toml", cert, create, --dir, "{{ kafka_node_certs_path }}"]
       register: kafka_node_created
-      changed_when: kafka_node_created.stdout is match('created ')
+      changed_when: kafka_node_created.stdout is match('(created|replaced) ')
       # A node with an unusable certificate would not come back after its restart.
       failed_when: kafka_node_created.rc != 0 or kafka_node_created.stdout is search('(?m)^warning')
   always:
