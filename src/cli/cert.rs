@@ -102,8 +102,10 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         let node = nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
         node.ok_or_else(|| CertError::Refused(format!("the configuration has no [[node]] with the name {name:?}")))
     };
+    let own = config::load(source).ok();
+    let this = own.as_ref().map(Config::this_node);
     let result = match args.command.as_ref().unwrap_or(&CertCommand::Show { json: false }) {
-        CertCommand::Show { json } => return show(&directory, args.dir.is_none(), *json),
+        CertCommand::Show { json } => return show(&directory, this, args.dir.is_none(), *json),
         CertCommand::Create(contents) => directory.create(contents.days, &contents.hosts),
         CertCommand::Renew { names, contents } => {
             let named: Result<Vec<&Node>, _> = names.iter().map(find).collect();
@@ -114,7 +116,7 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         CertCommand::Trust { file } => directory.trust(file),
     };
     if result.is_ok() || !directory.changes.written.is_empty() {
-        print(&report(&directory, config::load(source).ok().as_ref().map(Config::this_node)));
+        print(&report(&directory, this));
     }
     result.map_or_else(|error| fail(Exit::No, &format!("error: {error}")), |()| Exit::Yes)
 }
@@ -148,10 +150,15 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, thi
 }
 
 /// With `prefers_installed`, the bundle with which a node runs comes before the one in the directory.
-fn show(directory: &Directory<'_>, prefers_installed: bool, json: bool) -> Exit {
+fn show(directory: &Directory<'_>, this: Option<&Node>, prefers_installed: bool, json: bool) -> Exit {
     let (mut all, mut exit) = (Vec::<Summary>::new(), Exit::Yes);
     for (node, installed) in directory.nodes.iter().zip(directory.installed) {
-        let places = [prefers_installed.then(|| installed.clone()), Some(directory.path.join(node.name.as_str()))];
+        let is_shared = directory.installed.iter().filter(|it| *it == installed).count() > 1;
+        let is_its_own = !is_shared || this.is_some_and(|this| this.name == node.name);
+        let places = [
+            (prefers_installed && is_its_own).then(|| installed.clone()),
+            Some(directory.path.join(node.name.as_str())),
+        ];
         let Some(bundle) = places.into_iter().flatten().find(|it| !is_missing(it)) else { continue };
         match summaries(&bundle, node, directory.now) {
             Ok(found) => all.extend(found),

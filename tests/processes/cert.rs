@@ -197,3 +197,11 @@ fn create_spreads_changed_passwords() {
     assert!(!desk.run("cert create", 0, "stop all nodes").contains("q7Zx"));
     desk.shell("for file in admin.properties one/kafka.login one/zookeeper.jaas; do grep q7Zx certs/$file; done");
 }
+
+#[test]
+fn a_path_that_all_nodes_share_has_only_the_bundle_of_this_one() {
+    let desk = Desk::new(&format!("{ONE}{TWO}"));
+    desk.run("cert create", 0, "");
+    desk.shell("sed -i 's/-{node}//' kafka-node.toml; mv certs/one installed");
+    desk.run("--node=one cert show", 0, "one.example");
+}
