@@ -205,3 +205,16 @@ fn a_path_that_all_nodes_share_has_only_the_bundle_of_this_one() {
     desk.shell("sed -i 's/-{node}//' kafka-node.toml; mv certs/one installed");
     desk.run("--node=one cert show", 0, "one.example");
 }
+
+#[test]
+fn a_node_that_returns_gets_the_authorities_that_it_has_missed() {
+    let desk = Desk::new(&format!("{ONE}{TWO}"));
+    desk.shell(include_str!("../stores/foreign.sh"));
+    desk.run("cert create", 0, "");
+    desk.configure(ONE);
+    desk.run("cert trust root.pem", 0, "");
+    desk.configure(TWO);
+    desk.run("cert create", 0, "two/truststore.p12");
+    desk.run("cert show", 0, "CN=root");
+    desk.run("cert create", 0, "nothing was changed");
+}

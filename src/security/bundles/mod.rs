@@ -299,7 +299,11 @@ impl Directory<'_> {
         let (bundle, Authority { secrets, trusted, .. }) = (self.bundle(node), authority);
         make_directory(&bundle).map_err(|error| about(&bundle, error))?;
         self.add(&bundle.join(KEY_STORE), &issue::key_store(own, &secrets.store)?, 0o600)?;
-        self.add(&bundle.join(TRUST_STORE), &issue::trust_store(trusted, &secrets.store)?, 0o600)?;
+        let (file, store) = (bundle.join(TRUST_STORE), issue::trust_store(trusted, &secrets.store)?);
+        if !read::store(&file, &secrets.store).is_ok_and(|old| trusted.iter().all(|it| old.trusted.contains(it))) {
+            self.replace(&file, &store)?;
+        }
+        self.add(&file, &store, 0o600)?;
         for (name, text) in secrets.files() {
             let file = bundle.join(name);
             if read_file(&file).is_ok_and(|old| !old.is_empty() && old != text.as_bytes()) {
