@@ -218,3 +218,17 @@ fn a_node_that_returns_gets_the_authorities_that_it_has_missed() {
     desk.run("cert show", 0, "CN=root");
     desk.run("cert create", 0, "nothing was changed");
 }
+
+#[test]
+fn a_damaged_file_has_a_remedy() {
+    let desk = Desk::new(ONE);
+    desk.run("cert create", 0, "");
+    desk.shell(": >certs/one/kafka.login");
+    desk.run("cert show", 1, "kafka.login: the file is empty");
+    desk.run("cert create", 0, "one/kafka.login");
+    desk.shell(": >certs/one/keystore.p12");
+    desk.run("cert renew", 1, "remove it");
+    desk.shell("rm certs/one/keystore.p12");
+    desk.run("cert renew", 0, "");
+    desk.run("cert show", 0, "");
+}

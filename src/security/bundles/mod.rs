@@ -285,7 +285,9 @@ impl Directory<'_> {
 
     fn present(&self, authority: &Authority, node: &Node) -> Result<Option<Identity>> {
         let bundle = self.bundle(node);
-        (!is_missing(&bundle.join(KEY_STORE))).then(|| read::identity(&bundle, &authority.secrets.store)).transpose()
+        let own = (!is_missing(&bundle.join(KEY_STORE))).then(|| read::identity(&bundle, &authority.secrets.store));
+        own.transpose()
+            .map_err(|error| CertError::Refused(format!("{error}; restore the file, or remove it to get a new one")))
     }
 
     fn complete_clients(&mut self, Authority { secrets, trusted, .. }: &Authority) -> Result<()> {

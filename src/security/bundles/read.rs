@@ -16,7 +16,7 @@ use crate::security::file::read_file;
 use crate::security::keystore::{self, Certificates, Identity};
 use crate::security::{pem, tls};
 
-use super::{DAY, Der, KEY_STORE, Result, STORE_PASSWORD, TRUST_STORE, about};
+use super::{DAY, Der, FILES, KEY_STORE, Result, STORE_PASSWORD, TRUST_STORE, about};
 
 /// A certificate, as `cert show` prints it.
 #[derive(Serialize)]
@@ -33,6 +33,11 @@ pub(crate) struct Summary {
 
 /// The certificate of the node, then the authorities that it trusts.
 pub(crate) fn summaries(bundle: &Path, node: &Node, now: UnixTime) -> Result<Vec<Summary>> {
+    for file in FILES.map(|name| bundle.join(name)) {
+        if read_file(&file)?.is_empty() {
+            return Err(about(&file, "the file is empty; run kafka-node cert create, and copy the bundle again"));
+        }
+    }
     let password = String::from_utf8_lossy(&read_file(&bundle.join(STORE_PASSWORD))?).trim().to_owned();
     let (own, trusted) = (identity(bundle, &password)?, store(&bundle.join(TRUST_STORE), &password)?.trusted);
     let valid =
