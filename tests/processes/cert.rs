@@ -232,3 +232,12 @@ fn a_damaged_file_has_a_remedy() {
     desk.run("cert renew", 0, "");
     desk.run("cert show", 0, "");
 }
+
+#[test]
+fn create_corrects_the_path_of_the_trust_store_after_a_move() {
+    let desk = Desk::new(ONE);
+    desk.run("cert create", 0, "");
+    desk.shell("mv certs moved");
+    desk.run("cert create --dir moved", 0, "admin.properties");
+    desk.shell("grep moved/truststore.p12 moved/admin.properties");
+}
