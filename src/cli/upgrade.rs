@@ -282,7 +282,7 @@ fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<E
             (Exit::No, format!("the upgrade was aborted: each node keeps the release that it runs\n  help: {help}"))
         }
         Standing::Stopped => {
-            let help = "fix the node named above, then continue: kafka-node upgrade resume; or return to the old release: kafka-node upgrade --back";
+            let help = "fix the node named above, then continue: kafka-node upgrade resume; or, while there is a way back: kafka-node upgrade --back";
             (Exit::No, format!("the upgrade has stopped; the remaining nodes wait\n  help: {help}"))
         }
         Standing::WaitsForOperator if until_soak => {
