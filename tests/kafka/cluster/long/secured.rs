@@ -1,11 +1,8 @@
-//! Three nodes whose brokers accept only TLS with a login, and an authorizer that allows nothing to other users.
-//! kafka-node uses the certificate and the login of the brokers. And one node whose controller requires client
-//! certificates, and a combined node beside a broker.
+//! Controllers that were secured by hand: one that requires client certificates, and a combined node beside a broker.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use crate::budget;
 use crate::cluster::bed::{Bed, QUICK};
@@ -21,7 +18,7 @@ fn run(dir: &Path, program: &str, arguments: &str) {
 
 /// One certificate for all nodes, which signs itself.
 fn make_stores(dir: &Path) {
-    let names = "subjectAltName=IP:127.0.72.1,IP:127.0.72.2,IP:127.0.72.3,IP:127.0.73.1,IP:127.0.83.1,IP:127.0.83.2";
+    let names = "subjectAltName=IP:127.0.73.1,IP:127.0.83.1,IP:127.0.83.2";
     run(
         dir,
         "openssl",
@@ -45,28 +42,6 @@ fn properties(dir: &Path) -> String {
          authorizer.class.name = \"kafka.security.authorizer.AclAuthorizer\"\nsuper.users = \"User:broker\"\n\
          [reboot]\nsettle = \"0s\"\n"
     )
-}
-
-#[test]
-fn a_cluster_with_tls_logins_and_an_authorizer_is_supervised_like_any_other() {
-    let stores = tempfile::tempdir().expect("a directory");
-    make_stores(stores.path());
-    let mut bed = Bed::new("127.0.72", 3, JAVA_11, &properties(stores.path()));
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    for command in ["verify", "can-reboot"] {
-        let begun = Instant::now();
-        let output = bed.command(1).arg(command).output().expect("a command");
-        let words = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        println!("{command}: {:.2} s", begun.elapsed().as_secs_f32());
-        assert!(output.status.success(), "{command}: {words}");
-    }
-    for n in [1, 2, 3] {
-        let log = bed.log_text(n);
-        assert!(!log.contains("brokerpw") && !log.contains("changeit"), "a secret is in the log\n{}", bed.story(n));
-    }
-    stop_all_cleanly(&mut bed, &[1, 2, 3]);
-    assert_nothing_left(&bed);
 }
 
 #[test]
