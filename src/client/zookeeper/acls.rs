@@ -16,14 +16,29 @@ const SENSITIVE: [&str; 3] = ["/config/users", "/config/brokers", "/delegation_t
 
 /// Protects or opens all znodes of Kafka and kafka-node. The root counts too, because it decides who may replace them.
 pub(crate) async fn set_all(client: &Client, protects: bool) -> Result<(), Error> {
-    set_below(client, ROOTS.split(' ').chain([HOME]), protects).await?;
+    let change = |path: &str, acls: &[Acl]| {
+        // A znode that the world cannot even read stays so.
+        let stays = protects && of_world(acls).is_none();
+        Some(wanted(path, protects)).filter(|wanted| !stays && of_world(acls) != of_world(wanted))
+    };
+    set_below(client, ROOTS.split(' ').chain([HOME]).map(str::to_owned).collect(), change).await?;
     client.set_acl("/", &wanted("/", protects), None).await.map(drop)
 }
 
-/// Writes only what differs, so a second attempt continues the first.
-pub(crate) async fn set_below(client: &Client, roots: impl Iterator<Item = &str>, protects: bool) -> Result<(), Error> {
-    let of_world = |acls: &[Acl]| acls.iter().find(|acl| acl.scheme() == "world").map(Acl::permission);
-    let mut paths: Vec<String> = roots.map(str::to_owned).collect();
+/// Gives the ACL of `root` to each znode below it that every client can read, unless `root` is open too.
+pub(super) async fn hide_below(client: &Client, root: &str) -> Result<(), Error> {
+    let Some((hidden, _)) = present(client.get_acl(root).await)?.filter(|(acls, _)| of_world(acls).is_none()) else {
+        return Ok(());
+    };
+    set_below(client, vec![root.to_owned()], |_, acls| of_world(acls).map(|_| hidden.clone())).await
+}
+
+/// Walks `paths` and all znodes below them. Writes only what `change` returns, so a second attempt continues the first.
+async fn set_below(
+    client: &Client,
+    mut paths: Vec<String>,
+    change: impl Fn(&str, &[Acl]) -> Option<Vec<Acl>>,
+) -> Result<(), Error> {
     while !paths.is_empty() {
         let some = paths.split_off(paths.len().saturating_sub(AT_ONCE / 2));
         let reads = Vec::from_iter(some.iter().map(|path| (path, client.get_acl(path), client.list_children(path))));
@@ -31,17 +46,17 @@ pub(crate) async fn set_below(client: &Client, roots: impl Iterator<Item = &str>
         for (path, acls, children) in reads {
             let Some(((acls, _), children)) = present(acls.await)?.zip(present(children.await)?) else { continue };
             paths.extend(children.iter().map(|child| format!("{path}/{child}")));
-            let wanted = wanted(path, protects);
-            // A znode that the world cannot even read stays so.
-            if of_world(&acls) != of_world(&wanted) && !(protects && of_world(&acls).is_none()) {
-                writes.push((path, wanted));
-            }
+            writes.extend(change(path, &acls).map(|acls| (path, acls)));
         }
         for write in Vec::from_iter(writes.iter().map(|(path, acls)| client.set_acl(path, acls, None))) {
             present(write.await)?;
         }
     }
     Ok(())
+}
+
+fn of_world(acls: &[Acl]) -> Option<Permission> {
+    acls.iter().find(|acl| acl.scheme() == "world").map(Acl::permission)
 }
 
 fn wanted(path: &str, protects: bool) -> Vec<Acl> {

@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use zookeeper_client::{Acl, Client, Error};
+use zookeeper_client::{Client, Error};
 
+use super::acls::hide_below;
 use super::session::ZooKeeperSession;
-use super::znode::AT_ONCE;
 
 /// With `zookeeper.set.acl`, only Kafka may read these znodes and those below them.
 pub(crate) const PARENTS: [&str; 2] = ["/config/users", "/config/brokers"];
@@ -47,34 +47,4 @@ async fn hide_and_wait(client: &Client, parent: &str) -> Result<(), Error> {
     hide_below(client, parent).await?;
     watcher.changed().await;
     Ok(())
-}
-
-/// Gives the ACL of `root` to each znode below it that every client can read.
-async fn hide_below(client: &Client, root: &str) -> Result<(), Error> {
-    let is_open = |acls: &[Acl]| acls.iter().any(|acl| acl.scheme() == "world");
-    let Some((hidden, _)) = existing(client.get_acl(root).await)?.filter(|(acls, _)| !is_open(acls)) else {
-        return Ok(());
-    };
-    let mut parents = vec![root.to_owned()];
-    while let Some(parent) = parents.pop() {
-        for names in existing(client.list_children(&parent).await)?.unwrap_or_default().chunks(AT_ONCE) {
-            let paths: Vec<String> = names.iter().map(|name| format!("{parent}/{name}")).collect();
-            let pending: Vec<_> = paths.iter().map(|path| (client.get_acl(path), path)).collect();
-            for (reply, path) in pending {
-                let Some((acls, stat)) = existing(reply.await)? else { continue };
-                if is_open(&acls) {
-                    existing(client.set_acl(path, &hidden, None).await)?;
-                }
-                parents.extend((stat.num_children > 0).then(|| path.clone()));
-            }
-        }
-    }
-    Ok(())
-}
-
-fn existing<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
-    match reply {
-        Err(Error::NoNode) => Ok(None),
-        reply => reply.map(Some),
-    }
 }
