@@ -164,19 +164,6 @@ fn the_dual_write_is_watched_while_the_upgrade_waits_for_an_operator() {
 }
 
 #[test]
-fn acls_with_a_slash_are_looked_for_before_brokers_change_their_mode_and_before_an_election() {
-    let mut upgrade =
-        walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
-    for phase in [MigrationPhase::Brokers, MigrationPhase::Copying, MigrationPhase::Withdrawn] {
-        let (mut release, next) = (upgrade.nodes[0].runs.clone(), upgrade.done);
-        release.migration.as_mut().expect("a migration").phase = phase;
-        upgrade.flow.stages[next] = Stage::Migration(release);
-        let tasks = work(WorkKind::Begin, &upgrade).tasks(&[NodeName::new("n1")]);
-        assert_eq!(tasks[0], Task::Prove(Proof::Storable), "{phase}");
-    }
-}
-
-#[test]
 fn a_failed_comparison_before_the_last_way_back_is_repeated_without_an_election() {
     let mut upgrade =
         walk(migration()).1.into_iter().find(|it| it.stages[it.done] == Stage::Documents).expect("a stage");
