@@ -4,7 +4,7 @@
 //! Effects: through `security` and `machine`, which read the configuration, JAAS files, key stores and the host.
 
 use crate::cluster::watch::next_start::controller_store_problem;
-use crate::config::{Config, pairs, why_unread};
+use crate::config::{Config, Node, pairs, why_unread};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
 use crate::model::{Migration, MigrationPhase, Role};
@@ -31,8 +31,8 @@ pub(crate) fn check_step(running: &Config, enter: &Migration) -> Result<(), Stri
     if enter.phase == MigrationPhase::Copying {
         // The broker does not restart in this step, so it keeps the login that it was started with.
         let broker = JvmSettings::new(&pairs(&running.this_node().properties), JaasFile::of(running, Role::Kafka));
-        let server = JvmSettings::new(&pairs(&after.this_node().member_properties), None);
-        access.principals.extend(broker.principal(Peers::Controllers, &server));
+        let server = own_or_first_controller(&after).map(|it| JvmSettings::new(&pairs(&it.member_properties), None));
+        access.principals.extend(server.and_then(|server| broker.principal(Peers::Controllers, &server).ok()));
     }
     access.denies(&access.principals).map_or(Ok(()), Err)
 }
@@ -110,7 +110,7 @@ fn check_as_client(plan: &Plan) -> Result<(), String> {
 
 /// `None` if the controllers have neither TLS nor SASL.
 fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, String> {
-    let (listener, node) = (&after.controller.listener, after.this_node());
+    let listener = &after.controller.listener;
     if !listener.has_tls() && !listener.has_sasl() {
         return Ok(None);
     }
@@ -125,7 +125,7 @@ fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, St
     }
     let mut access =
         QuorumAccess { listener: format!("{listener} on port {}", after.controller.port), ..QuorumAccess::default() };
-    let controller = after.nodes_with(Role::Controller).min_by_key(|it| it.name != node.name);
+    let controller = own_or_first_controller(after);
     let Some(controller) = controller.filter(|_| secured::has_authorizer(after)) else { return Ok(Some(access)) };
     access.super_users = Some(secured::super_users(&controller.member_properties));
     let server = JvmSettings::new(&pairs(&controller.member_properties), None);
@@ -135,4 +135,8 @@ fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, St
         })?);
     }
     Ok(Some(access))
+}
+
+fn own_or_first_controller(config: &Config) -> Option<&Node> {
+    config.nodes_with(Role::Controller).min_by_key(|node| node.name != config.this_node().name)
 }
