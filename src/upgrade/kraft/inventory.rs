@@ -170,7 +170,9 @@ fn unseen_token(
     reply: Result<Option<BTreeSet<String>>, impl Display>,
 ) -> Result<Option<String>, String> {
     let advice = "kafka-node sees all tokens only if it logs in as a super user: see [kafka] client.listener";
-    let seen = reply.map_err(|error| format!("cannot list the delegation tokens ({error}); {advice}"))?;
+    let seen = reply.map_err(|error| {
+        format!("cannot list the delegation tokens ({error}); {advice}; if you use none, remove their secret key")
+    })?;
     let unseen = seen.and_then(|seen| stored.iter().find(|(id, _)| !seen.contains(*id)));
     Ok(unseen.map(|(_, name)| format!("{name} ({advice})")))
 }
