@@ -29,7 +29,7 @@ pub(super) struct CertArgs {
 enum CertCommand {
     /// Create the authority, a bundle for each node, and the files for clients
     ///
-    /// Keeps existing certificates, and undoes edits of the logins. Run it again after you have added a node.
+    /// Keeps existing certificates, and undoes edits of the logins. Run it again for a new node.
     Create(Contents),
     /// Replace the keys and certificates of nodes
     ///
@@ -77,7 +77,7 @@ struct Contents {
     /// Days for which a node's certificate is valid
     #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u32).range(1..=3600))]
     days: u32,
-    /// Further name or address by which clients connect; can be repeated
+    /// Further host for clients; repeatable
     #[arg(long = "name", value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
 }
