@@ -15,11 +15,13 @@ use kafka_protocol::ResponseError;
 
 use crate::cluster::bed::Bed;
 use crate::cluster::{JAVA_17, START};
+use crate::pause::let_pass;
 use crate::quorum::until;
 use crate::server_jvm::provided;
 
 const LIMIT: Duration = Duration::from_secs(5);
 const ACTIONS: [&str; 3] = ["write", "read", "delete"];
+const UNDECIDED: [ResponseError; 2] = [ResponseError::UnknownServerError, ResponseError::RequestTimedOut];
 
 pub fn certs(bed: &Bed) -> PathBuf {
     bed.config().with_file_name("certs")
@@ -168,6 +170,9 @@ async fn keep_trying(mut clients: Vec<(bool, BrokerClient)>, seen: &Arc<Mutex<Se
                 let denials = [ResponseError::TopicAuthorizationFailed, ResponseError::NotController];
                 match result {
                     Err(error) if !error.answered() || error.is(ResponseError::IllegalSaslState) => {}
+                    // A controller that starts fails each request until it has loaded the ACLs, and during an
+                    // election none decides. A deletion that had happened would show as lost records.
+                    Err(error) if action == "delete" && UNDECIDED.iter().any(|code| error.is(*code)) => {}
                     Err(error) if !*is_anonymous && denials.iter().any(|code| error.is(*code)) => {
                         seen.denied.insert((address.to_owned(), action));
                     }
@@ -175,6 +180,6 @@ async fn keep_trying(mut clients: Vec<(bool, BrokerClient)>, seen: &Arc<Mutex<Se
                 }
             }
         }
-        tokio::time::sleep(Duration::from_secs(3)).await;
+        let_pass(Duration::from_secs(3));
     }
 }
