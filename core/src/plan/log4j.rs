@@ -237,8 +237,7 @@ mod tests {
 
     #[test]
     fn connections_are_logged_only_on_request_and_never_to_the_file() {
-        let renderers: [fn(Role, Option<&Path>, bool) -> Properties; 2] = [properties, log4j2];
-        for (render, limit) in renderers.into_iter().zip(["file.Threshold=INFO", "file.level=INFO"]) {
+        for (render, limit) in [properties, log4j2].into_iter().zip(["file.Threshold=INFO", "file.level=INFO"]) {
             for wanted in [false, true] {
                 let text = render(Role::Kafka, Some(Path::new("/log")), wanted).render("");
                 assert_eq!([ACCEPTORS[0], ACCEPTORS[1], "=DEBUG", limit].map(|it| text.contains(it)), [wanted; 4]);

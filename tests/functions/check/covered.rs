@@ -5,8 +5,15 @@ use std::collections::BTreeSet;
 use super::{before_a_start, release, settings, survey, unit};
 use crate::codes::of_check;
 
-/// Codes that only the command itself reports, and those of `versions`, which have their own tests.
+/// Codes that only the command itself reports, and those of `versions` and `security`, which have their own tests.
 const ELSEWHERE: &[&str] = &[
+    "anonymous-super-user",
+    "authority-not-loaded",
+    "authorizer-needs-zookeeper",
+    "brokers-denied",
+    "controllers-denied",
+    "denied-during-roll",
+    "zookeeper-acl-login",
     "certificate-dynamic",
     "certificate-expired",
     "certificate-expires",
