@@ -90,6 +90,9 @@ fn blocks(page: &str, step: u8, kraft: bool) -> Result<Vec<Block<'_>>> {
     let (_, text) = page.split_once(&format!("\n### {step}. ")).with_context(|| format!("no step {step}"))?;
     let mut blocks = Vec::new();
     for block in text.split("\n##").next().unwrap_or(text).split("```").skip(1).step_by(2) {
+        if block.starts_with("console") {
+            continue;
+        }
         let (head, commands) = block.trim_start_matches("sh\n").split_once('\n').unwrap_or_default();
         let (place, kind) = head.split_once(", with ").unwrap_or((head, ""));
         match (place, kind, kraft) {
