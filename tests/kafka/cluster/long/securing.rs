@@ -123,9 +123,9 @@ async fn anonymous_rights(net: &str) -> Vec<&'static str> {
 #[test]
 fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_half() {
     budget::take(8, 600);
-    let mut bed = migration::bed("127.0.191", 3);
+    let mut bed = migration::bed("127.0.196", 3);
     let (load, strangers) = secure(&mut bed);
-    assert_eq!(anonymous_rights("127.0.191"), [""; 0]);
+    assert_eq!(anonymous_rights("127.0.196"), [""; 0]);
 
     run(&bed, "upgrade --to 4.4.0 --yes --soak 0 --through --fast --detach", true, "");
     cut_power_at(&mut bed, "process.roles=broker", &load);
