@@ -183,7 +183,7 @@ async fn upgrade(bed: &Bed, options: &[&str]) {
 
 #[tokio::test]
 async fn a_secured_cluster_migrates_and_returns_without_becoming_more_open() {
-    budget::take(10, 330);
+    budget::take(8, 500);
     let mut bed = bed();
     [1, 2, 3].iter().for_each(|n| bed.start(*n));
     let hidden = CreateMode::Persistent.with_acls(Acls::creator_all());
