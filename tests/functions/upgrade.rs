@@ -6,7 +6,7 @@ mod releases;
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::cluster::store::Procedure;
-use kafka_node::model::{MigrationPhase, NodeName, Release, StepResult, WorkKind};
+use kafka_node::model::{MigrationPhase, NodeName, Release, Role, StepResult, WorkKind};
 use kafka_node::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::refusal::Refusal;
@@ -266,4 +266,14 @@ fn any_node_ends_the_rolling_restart_of_an_aborted_upgrade() {
     let work = Work { roll: Some(roll.clone()), ..work(task.work, &aborted) };
     assert_eq!(work.tasks(&nodes), [Task::FollowOperator]);
     assert!(work.follow_operator(&doc, &roll).is_ok_and(|roll| roll.is_over()));
+}
+
+#[test]
+fn zookeeper_does_not_restart_while_the_controllers_write_to_it() {
+    let services =
+        |it: &Upgrade| work(WorkKind::Begin, it).new_roll(&[NodeName::new("n1")], "").steps.remove(0).services;
+    let all = walk(migration()).1;
+    let to_kraft = all.iter().find(|it| it.stages[it.done].phase() == Some(MigrationPhase::Brokers)).expect("a stage");
+    assert_eq!([to_kraft, &way_back()].map(services), [[Role::Controller, Role::Kafka]; 2]);
+    assert_eq!(services(&all[0]), [], "ZooKeeper needs the new release");
 }

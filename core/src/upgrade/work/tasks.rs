@@ -4,7 +4,7 @@
 //! Two nodes may work on the same stage at the same time: the shared documents decide which result counts.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::model::{NodeName, Release, WorkKind};
+use crate::model::{MigrationPhase, NodeName, Release, Role, WorkKind};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::step::{Change, Proof, Task};
@@ -94,7 +94,13 @@ impl Work {
         let because =
             format!("upgrade to Kafka {}, step {} of {}", upgrade.to.kafka, upgrade.done + 1, upgrade.stages.len());
         let nodes = steps.iter().map(|(node, _)| node.clone()).collect();
-        RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), &upgrade.by, &because, at, nodes).with_releases(&steps)
+        // ZooKeeper keeps running while the controllers write to it. If a reply is lost in its restart, all their later
+        // writes fail, and brokers that use ZooKeeper hear of no change (`KRaftMigrationDriver`).
+        let writes =
+            steps.iter().filter(|it| matches!(it.1.phase(), Some(MigrationPhase::Copying | MigrationPhase::Brokers)));
+        let services = Vec::from_iter(writes.map(|(node, _)| (node.clone(), vec![Role::Controller, Role::Kafka])));
+        let roll = RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), &upgrade.by, &because, at, nodes);
+        roll.with_releases(&steps).with_services(&services)
     }
 
     /// The rolling restart, in the state that an operator has given to the upgrade in `doc`.
