@@ -212,10 +212,8 @@ fn problems(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
             return found;
         }
         DirectoryState::Missing => {
-            let remedy = format!(
-                "mount or replace its disk; on a new disk, create the directory: install -d -o {user} -g {user} -m 0750 {path}"
-            );
-            (Guard::Missing, "does not exist".to_owned(), remedy)
+            let remedy = "mount or replace its disk; on a new node or disk, kafka-node setup creates the directory";
+            (Guard::Missing, "does not exist".to_owned(), remedy.to_owned())
         }
         DirectoryState::Dangling(target) => {
             let what = format!("is a symbolic link to {}, which does not exist", target.display());

@@ -18,6 +18,7 @@ mod common;
 mod display;
 mod history;
 mod import;
+mod init;
 mod lock;
 mod logs;
 mod plan;
@@ -131,7 +132,7 @@ Exit codes:
   1   Java or Kafka is missing or unsuitable; with --diff: a restart would change something
   69  with --diff: the running JVMs could not be compared")]
     Plan {
-        /// Print only what a restart would change in command lines and properties (not in the environment), and what
+        /// Print only what a restart would change in command lines, properties and variables, and what
         /// Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
@@ -206,6 +207,16 @@ Exit codes:
   1   a check failed
   69  no response from any server")]
     Verify(verify::VerifyArgs),
+    /// Write the configuration of a new cluster
+    ///
+    /// Run it once, and copy the file to the other nodes; it prints the next commands. The cluster gets KRaft with a
+    /// dynamic quorum and a random id. Every host is a broker. The first three form the quorum; of two, only the first.
+    /// With up to six hosts, broker and controller share one JVM. A file that sets any key is never replaced.
+    #[command(after_help = "\
+Exit codes:
+  0   written
+  1   a configuration exists, a host name is invalid, or the file cannot be written")]
+    Init(init::InitArgs),
     /// Prepare data directories, Kafka release and firewall
     ///
     /// Needs root. Prints each step with its reason and commands, and asks before it changes anything. It skips
@@ -434,6 +445,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         }),
         Command::Logs(args) => logs::logs(&line.source, args),
         Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
+        Command::Init(args) => init::init(&line.source.resolve(), &args),
         Command::Setup(args) => setup::setup_from_files(&line.source, args),
         Command::Cert(args) => cert::cert(&line.source.resolve(), &args),
         Command::Import(args) => import::import(args),

@@ -14,7 +14,10 @@ use crate::machine::host::{HostRoot, as_root, releases};
 use crate::machine::node_release::chosen_release;
 use crate::machine::programs::SystemPrograms;
 use crate::model::{MigrationPhase, Priority, Version};
-use crate::setup::{IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, offer_id, own_program};
+use crate::setup::{
+    Download, IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, named_version, offer_id,
+    own_program,
+};
 
 use super::common::{confirm, fail, print_remark};
 use super::{Exit, SourceArgs, print, with_config};
@@ -25,10 +28,10 @@ const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 /// Arguments of `kafka-node setup`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct SetupArgs {
-    /// Archive of Kafka to unpack next to [kafka] home
-    #[arg(long, value_name = "FILE")]
+    /// Kafka to unpack next to [kafka] home: a version to download from [kafka] mirrors, a URL, or an archive
+    #[arg(long, value_name = "RELEASE")]
     kafka: Option<PathBuf>,
-    /// Expected SHA-512 of that file, from Kafka's download page
+    /// Expected SHA-512 of the archive [default for a download: the .sha512 beside it]
     #[arg(long, value_name = "HEX", requires = "kafka", value_parser = checksum)]
     sha512: Option<String>,
     /// Unpacked release to run after the next restart, e.g. 3.9.1
@@ -77,8 +80,8 @@ impl SetupArgs {
     }
 
     /// A setup that also unpacks this release.
-    pub(super) fn unpack(archive: &Path, yes: bool) -> SetupArgs {
-        SetupArgs { kafka: Some(archive.to_owned()), yes, ..SetupArgs::default() }
+    pub(super) fn unpack(release: &Path, yes: bool) -> SetupArgs {
+        SetupArgs { kafka: Some(release.to_owned()), yes, ..SetupArgs::default() }
     }
 }
 
@@ -98,7 +101,12 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     if args.json && !args.yes && !args.dry_run {
         return fail(Exit::Usage, "error: --json needs --yes or --dry-run, because it cannot ask for confirmation");
     }
-    let archive = match args.kafka.as_deref().map(std::path::absolute).transpose() {
+    let given = args.kafka.as_deref();
+    let download = match given.map_or(Ok(None), |it| Download::of(it, &config.kafka.mirrors, args.sha512.as_deref())) {
+        Ok(download) => download,
+        Err(error) => return fail(Exit::Usage, &format!("error: --kafka: {error}")),
+    };
+    let archive = match given.filter(|_| download.is_none()).map(std::path::absolute).transpose() {
         Ok(archive) => archive,
         Err(error) => return fail(Exit::Usage, &format!("error: --kafka: {error}")),
     };
@@ -114,9 +122,10 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         Err(Some(message)) => return fail(Exit::No, &message),
     };
     let SetupArgs { sha512, release, chown, zone, migrated, id_offer, .. } = args;
-    let request = Request { archive, sha512, release, chown, zone, migrated, id_offer, program: own_program() };
+    let request =
+        Request { archive, download, sha512, release, chown, zone, migrated, id_offer, program: own_program() };
     let prepared;
-    let config = match will_migrate(config, request.archive.as_deref()) {
+    let config = match will_migrate(config, given) {
         true => {
             prepared = config.clone().with_room_for_controllers();
             &prepared
@@ -147,6 +156,7 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     };
     let numbered = report.steps.iter().enumerate().map(|(number, step)| format!("{:>2}. {step}", number + 1));
     progress(&format!("setup of {}:\n{}", report.node, numbered.collect::<String>()));
+    let left_to_do = request.id_offer.as_ref().and_then(IdOffer::left_to_do);
     if message.is_empty() {
         if !args.yes
             && let Err(exit) = confirm("make these changes?", "nothing was changed")
@@ -155,11 +165,14 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         }
         machine.perform(&mut report.steps, &mut progress);
         report.ok = !report.steps.iter().any(|step| step.result == Outcome::Failed);
-        progress(&summary(&report));
+        progress(&summary(&report, left_to_do.is_none()));
     } else if report.ok {
         progress(message);
     } else if !args.json {
         return fail(end, message);
+    }
+    if let Some(warning) = left_to_do {
+        print_remark(Priority::Warning, &warning);
     }
     if let Some(finding) =
         service_user(&survey::unit(&root)).and_then(|user| survey::closed_configuration(config, &user))
@@ -173,15 +186,10 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
 }
 
 /// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get one.
-fn will_migrate(config: &Config, archive: Option<&Path>) -> bool {
-    let unpacks = archive.and_then(named_version).and_then(|version| Version::of(version).major());
+fn will_migrate(config: &Config, given: Option<&Path>) -> bool {
+    let unpacks = given.and_then(named_version).and_then(|version| Version::of(version).major());
     config.uses_zookeeper()
         && releases(config).iter().filter_map(|version| Version::of(version).major()).chain(unpacks).any(|it| it >= 4)
-}
-
-/// The end of a name such as `kafka_2.13-4.4.0.tgz`, which begins with the version.
-fn named_version(archive: &Path) -> Option<&str> {
-    Some(archive.file_name()?.to_str()?.strip_prefix("kafka_")?.split_once('-')?.1)
 }
 
 /// Only characters that are safe in a path, because the version becomes part of one.
@@ -201,7 +209,7 @@ fn zone(text: &str) -> Result<String, String> {
     }
 }
 
-fn summary(report: &Report) -> String {
+fn summary(report: &Report, can_start: bool) -> String {
     let failed =
         report.steps.iter().filter_map(|step| Some(format!("{}: failed: {}\n", step.what, step.error.as_ref()?)));
     let mut text: String = failed.collect();
@@ -213,6 +221,7 @@ fn summary(report: &Report) -> String {
         report.node
     );
     match (count(Outcome::Failed), count(Outcome::NotDone)) {
+        (0, _) if !can_start => text,
         (0, _) => text + "\nnext: kafka-node check; to start the node: systemctl enable --now kafka-node",
         (failed, waiting) => {
             text += &format!(", {failed} failed, {waiting} not started");

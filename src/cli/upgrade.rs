@@ -43,8 +43,8 @@ pub(super) struct UpgradeArgs {
     /// Return to the previous release, also during an upgrade, if upgrade status shows a way back
     #[arg(long, conflicts_with = "to")]
     back: bool,
-    /// First run setup --kafka FILE, as root and only on this node; ignored with --dry-run
-    #[arg(long, value_name = "FILE", requires = "to")]
+    /// First run setup --kafka with this version, URL or archive, as root and only on this node; ignored with --dry-run
+    #[arg(long, value_name = "RELEASE", requires = "to")]
     kafka: Option<PathBuf>,
     /// Time before the protocol or the features are raised; Kafka supports no way back after that
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = soak)]
@@ -99,10 +99,10 @@ fn soak(text: &str) -> Result<Duration, String> {
 }
 
 pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) -> Exit {
-    if let Some(archive) = &args.kafka
+    if let Some(release) = &args.kafka
         && !args.dry_run
     {
-        let exit = super::with_config(source, |next| setup(&next, SetupArgs::unpack(archive, args.yes)));
+        let exit = super::with_config(source, |next| setup(&next, SetupArgs::unpack(release, args.yes)));
         if exit != Exit::Yes {
             return exit;
         }

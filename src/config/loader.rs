@@ -105,12 +105,14 @@ fn secret(name: &str) -> Content {
 
 /// The names and contents of the main file and its drop-ins.
 fn files(source: &Source) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
-    let mut files = Vec::new();
-    let drop_ins = in_conf_d(&source.path)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml"));
-    for path in std::iter::once(source.path.clone()).chain(drop_ins) {
-        files.push((path.display().to_string(), bytes_of(&path)?));
-    }
-    Ok(files)
+    let drop_ins = drop_ins(&source.path)?;
+    Ok([(source.path.display().to_string(), bytes_of(&source.path)?)].into_iter().chain(drop_ins).collect())
+}
+
+/// The names and contents of the drop-ins of this main file.
+pub(crate) fn drop_ins(main: &Path) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
+    let paths = in_conf_d(main)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml"));
+    paths.map(|path| Ok((path.display().to_string(), bytes_of(&path)?))).collect()
 }
 
 /// `conf.d/*` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep backup
@@ -130,7 +132,7 @@ fn in_conf_d(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     Ok(names.into_iter().map(|name| directory.join(name)).collect())
 }
 
-fn bytes_of(path: &Path) -> Result<Vec<u8>, ConfigError> {
+pub(crate) fn bytes_of(path: &Path) -> Result<Vec<u8>, ConfigError> {
     let cannot = |error: io::Error| refused(path, "cannot be read", &error);
     // Check the type before opening the file: opening a named pipe would block until another process writes to it.
     if !fs::metadata(path).map_err(cannot)?.is_file() {
@@ -144,7 +146,9 @@ fn bytes_of(path: &Path) -> Result<Vec<u8>, ConfigError> {
 
 fn refused(path: &Path, what: &str, error: &io::Error) -> ConfigError {
     let why = match error.kind() {
-        ErrorKind::NotFound => "there is no such file\n  = help: --config PATH or KAFKA_NODE_CONFIG sets another path",
+        ErrorKind::NotFound => {
+            "there is no such file\n  = help: kafka-node init HOST... writes one for a new cluster, and kafka-node import for a Kafka that runs here; --config PATH or KAFKA_NODE_CONFIG sets another path"
+        }
         ErrorKind::PermissionDenied => {
             "permission denied\n  = help: use sudo; for the service, make the file readable by the group kafka (chgrp kafka, chmod g+rX)"
         }

@@ -7,3 +7,4 @@ pub use loader::load;
 pub(crate) use loader::{
     UNIT_CREDENTIALS, lacks_cluster_id, load_as, load_each_node, load_stored, load_texts, load_with_id,
 };
+pub(crate) use loader::{bytes_of, drop_ins};

@@ -16,7 +16,7 @@ use nix::time::{ClockId, clock_gettime};
 use nix::unistd::{Gid, Uid, User, geteuid, initgroups, setgid, setuid};
 use thiserror::Error;
 
-use crate::config::Config;
+use crate::config::{Config, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
 use crate::machine::node_release::{chosen_release, last_run};
 use crate::model::{Release, Version};
 use crate::plan::features::suits_config;
@@ -237,16 +237,16 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     let kraft = config.uses_controllers();
     if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
-        let release = if kraft { "Kafka 3.6 or later" } else { "kafka_2.13-2.6.0.tgz" };
+        let release = if kraft { KRAFT_RELEASE } else { ZOOKEEPER_RELEASE };
         let unpack = format!(
-            "unpack {release} into this directory, or set [kafka] home to the directory where Kafka is installed"
+            "run kafka-node setup --kafka {release} (in an existing cluster, with its version), or set [kafka] home to the directory where Kafka is installed"
         );
         return Err(refuse(format!("{}: {unpack}", has_no("kafka_*.jar"))));
     }
     if let Some(Release { kafka: wanted, .. }) =
         chosen.as_ref().filter(|release| Some(&release.kafka) != kafka.as_ref())
     {
-        let unpack = "unpack that version with kafka-node setup --kafka FILE, as root";
+        let unpack = format!("run kafka-node setup --kafka {wanted}, as root");
         return Err(refuse(format!(
             "does not contain Kafka {wanted}, the version selected for this node (by kafka-node upgrade or setup --use): {unpack}"
         )));

@@ -161,7 +161,8 @@ impl SystemPrograms {
     }
 }
 
-fn find(name: &str) -> Option<PathBuf> {
+/// The path of a system program.
+pub(crate) fn find(name: &str) -> Option<PathBuf> {
     DIRECTORIES.iter().map(|directory| PathBuf::from(directory).join(name)).find(|path| path.is_file())
 }
 

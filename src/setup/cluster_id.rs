@@ -27,6 +27,16 @@ pub struct IdOffer {
 }
 
 impl IdOffer {
+    /// What the operator must do before the start, if setup goes ahead without an id.
+    pub(crate) fn left_to_do(&self) -> Option<String> {
+        (self.step.state == State::Left).then(|| {
+            format!(
+                "warning: Kafka 4 cannot start without {}, unless this node joins a cluster that has migrated\n  help: {}",
+                self.step.what, self.step.words
+            )
+        })
+    }
+
     pub(super) fn step(&self) -> SetupStep {
         match load(&self.source).is_ok_and(|config| config.uses_controllers()) {
             true => SetupStep::new(&self.step.what, &self.step.why, State::Already, "it is set"),
@@ -56,9 +66,7 @@ pub fn offer_id(
     if as_written.is_none() && !lacks_cluster_id(&source) {
         return Ok(None);
     }
-    let bits = random().map_err(|error| ConfigError::new(&format!("cannot create a cluster id: {error}")))?;
-    // Kafka makes the ids of clusters and of directories in the same way.
-    let random = DirectoryId::from_random(bits).to_string();
+    let random = random_id().map_err(|error| ConfigError::new(&error))?;
     let config = match load_with_id(&source, &random) {
         // It names ZooKeeper servers.
         Err(_) if as_written.is_some() => return Ok(None),
@@ -99,6 +107,12 @@ pub fn offer_id(
         (Err(detail), None) => (config, step(State::Cannot, detail)),
     };
     Ok(Some((config, IdOffer { source, step })))
+}
+
+/// Kafka makes the ids of clusters and of directories in the same way.
+pub(crate) fn random_id() -> Result<String, String> {
+    let bits = random().map_err(|error| format!("cannot create a cluster id: {error}"))?;
+    Ok(DirectoryId::from_random(bits).to_string())
 }
 
 /// The id of the KRaft cluster whose data this node has, with a file that contains it. The error says why no id may be

@@ -10,8 +10,10 @@
 
 mod bundle;
 mod cluster_id;
+mod download;
 mod firewall;
 mod hosts;
+mod init;
 mod package;
 mod release;
 mod step;
@@ -31,7 +33,11 @@ use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
 use crate::plan::separate_metadata_dir;
 
+pub(crate) use cluster_id::random_id;
 pub use cluster_id::{IdOffer, offer_id};
+pub use download::Download;
+pub(crate) use download::named_version;
+pub(crate) use init::write_new_cluster;
 pub(crate) use package::own_program;
 pub(crate) use release::checksum;
 pub(crate) use step::quoted;
@@ -50,6 +56,8 @@ const RUNTIME_MODE: u32 = 0o755;
 pub struct Request {
     /// `--kafka`: the archive of the release to unpack, as an absolute path.
     pub archive: Option<PathBuf>,
+    /// `--kafka`: the release to download, in place of `archive`.
+    pub download: Option<Download>,
     /// `--sha512`: 128 hexadecimal digits in lower case, see [`checksum`].
     pub sha512: Option<String>,
     /// `--use`: the release that the node should run, such as `3.9.1`.

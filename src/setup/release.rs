@@ -13,7 +13,8 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -29,17 +30,18 @@ use crate::plan::features::{may_change, suits_config};
 use crate::security::providers::provided;
 
 use super::Machine;
+use super::download::{Download, NO_CURL};
 use super::step::{Action, Outcome, SetupStep, State};
 
 /// The maximum size after unpacking, in bytes. Kafka 2.6.0 has 72 MB; 3.9 has 135 MB.
-const MAX_BYTES: u64 = 1 << 30;
+pub(super) const MAX_BYTES: u64 = 1 << 30;
 
 /// An archive that contains a release.
-struct Archive {
+pub(super) struct Archive {
     /// The SHA-512 of the whole file, in lower case.
-    sha512: String,
+    pub sha512: String,
     /// The version, such as `2.6.0`.
-    version: String,
+    pub version: String,
     /// Every regular file below the top directory, with its size in bytes.
     files: BTreeMap<String, u64>,
 }
@@ -48,7 +50,7 @@ fn step(what: String, state: State, detail: String) -> SetupStep {
     SetupStep::new(what, "both JVMs run the jars in its libs directory", state, detail)
 }
 
-/// Returns the state of the installed release; or, if the operator named an archive, the two steps that install it.
+/// Returns the state of the installed release; or, if the operator named a release, the two steps that install it.
 pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     let (home, request) = (&machine.config.kafka.home, machine.request);
     if let Some(wanted) = &request.release
@@ -56,9 +58,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     {
         return vec![step(format!("Kafka {wanted}"), State::Cannot, format!("it {detail}"))];
     }
-    let place = machine.root.at(home);
-    let link = fs::read_link(&place).ok().filter(|_| !is_of_packages(home));
-    let version = release_in(&place);
+    let (version, link) = in_home(machine);
     if let Some(wanted) = &request.release {
         let present = chosen(machine).map(|chosen| chosen.kafka).or(version.clone()).unwrap_or_default();
         let ran_kafka_4 = machine.root.at(offsets_file(machine.config)).exists();
@@ -66,6 +66,11 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         if let Err(detail) = may_change(unknown_features.as_ref(), ran_kafka_4, &present, wanted) {
             return vec![step(format!("Kafka {wanted}"), State::Cannot, detail)];
         }
+    }
+    if let Some(download) = &request.download {
+        return install(machine, &download.version, |target, unpacked| {
+            download_step(machine, download, target, unpacked)
+        });
     }
     let Some(path) = &request.archive else {
         if let Some(wanted) = &request.release {
@@ -87,7 +92,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
                 (State::Already, format!("Kafka {version}{link}{note}"))
             }
             (None, _) => {
-                let unpack = "setup --kafka FILE unpacks a release, e.g. kafka_2.13-2.6.0.tgz";
+                let unpack = "setup --kafka VERSION downloads and unpacks a release";
                 (State::Left, format!("libs/kafka_*.jar does not exist: {unpack}"))
             }
         };
@@ -107,38 +112,63 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         Some(_) => "the same as --sha512",
         None => "to verify it, set --sha512 to the value on the download page",
     };
-    let target = release_directory(home, &archive.version);
+    install(machine, &archive.version, |target, unpacked| {
+        let shown = unpacked.display();
+        let what = format!("Kafka {} in {}", archive.version, target.display());
+        match differing_programs(&archive.files, &machine.root.at(unpacked)).as_deref() {
+            None => step(what, State::Change, format!("not installed yet; SHA-512 {sha512} ({compared})")).actions(
+                [vec![Action::Compare(path.clone(), sha512.clone())], unpack_actions(path, None, target)].concat(),
+            ),
+            Some([]) => {
+                let detail = format!("{shown} contains all files of the archive; SHA-512 {sha512} ({compared})");
+                step(what, State::Already, detail)
+            }
+            Some(_) if unpacked != target => {
+                let beside = target.display();
+                let help = format!(
+                    "if {shown} has no Kafka or a damaged copy, move it away and run setup again; to keep {shown}, unpack the archive into {beside} with tar"
+                );
+                step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
+            }
+            Some([example, rest @ ..]) => {
+                let detail = format!("{} of its files differ from the archive, e.g. {example}", rest.len() + 1);
+                step(what, State::Cannot, format!("{shown} exists, but {detail}: move the directory away"))
+            }
+        }
+    })
+}
+
+/// A release that is unpacked already is not downloaded, so its files are not compared.
+fn download_step(machine: &Machine<'_>, download: &Download, target: &Path, unpacked: &Path) -> SetupStep {
+    let (version, place, shown) = (&download.version, machine.root.at(unpacked), unpacked.display());
+    let what = format!("Kafka {version} in {}", target.display());
+    if release_in(&place).as_ref() == Some(version) {
+        step(what, State::Already, format!("{shown} contains this release; nothing is downloaded or compared"))
+    } else if fs::symlink_metadata(&place).is_ok() {
+        step(what, State::Cannot, format!("{shown} exists, but does not contain this release: move the directory away"))
+    } else if machine.programs.has("curl") {
+        // In that directory, the file is removed after a failure, and by the next setup after an interruption.
+        let file = temporary_name(target, "unpacking").join(".download.tgz");
+        step(what, State::Change, "not installed yet".to_owned()).actions(unpack_actions(&file, Some(download), target))
+    } else {
+        step(what, State::Cannot, NO_CURL.to_owned())
+    }
+}
+
+/// The steps that install the release `new`. `unpack` makes the first one, from the directory for that release and the
+/// directory that may have it already.
+fn install(machine: &Machine<'_>, new: &str, unpack: impl FnOnce(&Path, &Path) -> SetupStep) -> Vec<SetupStep> {
+    let (home, request) = (&machine.config.kafka.home, machine.request);
+    let (target, (version, link)) = (release_directory(home, new), in_home(machine));
     // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds
     // it.
-    let is_directory = link.is_none() && fs::symlink_metadata(&place).is_ok() && target != *home;
-    let is_in_home =
-        is_directory && !is_of_packages(home) && version.as_ref().is_none_or(|version| *version == archive.version);
-    let unpacked = if is_in_home { home } else { &target };
-    let shown = unpacked.display();
-    let what = format!("Kafka {} in {}", archive.version, target.display());
-    let unpack = match differing_programs(&archive.files, &machine.root.at(unpacked)).as_deref() {
-        None => step(what, State::Change, format!("not installed yet; SHA-512 {sha512} ({compared})"))
-            .actions(unpack_actions(path, sha512, &target)),
-        Some([]) => {
-            let detail = format!("{shown} contains all files of the archive; SHA-512 {sha512} ({compared})");
-            step(what, State::Already, detail)
-        }
-        Some(_) if is_in_home => {
-            let beside = target.display();
-            let help = format!(
-                "if {shown} has no Kafka or a damaged copy, move it away and run setup again; to keep {shown}, unpack the archive into {beside} with tar"
-            );
-            step(what, State::Cannot, format!("{shown} is not a link, so setup does not replace it: {help}"))
-        }
-        Some([example, rest @ ..]) => {
-            let detail = format!("{} of its files differ from the archive, e.g. {example}", rest.len() + 1);
-            step(what, State::Cannot, format!("{shown} exists, but {detail}: move the directory away"))
-        }
-    };
+    let is_directory = link.is_none() && fs::symlink_metadata(machine.root.at(home)).is_ok() && target != *home;
+    let is_in_home = is_directory && !is_of_packages(home) && version.as_ref().is_none_or(|version| version == new);
+    let unpack = unpack(&target, if is_in_home { home } else { &target });
     let linked = (target != *home && !is_directory).then(|| match (&request.release, version) {
-        (Some(wanted), _) if *wanted != archive.version => switch_to(machine, wanted, link.as_deref()),
+        (Some(wanted), _) if wanted != new => switch_to(machine, wanted, link.as_deref()),
         (Some(wanted), _) => forget_chosen(machine, wanted, safe_link_step(machine, link.as_deref(), &target)),
-        (None, Some(_)) => keep_link(link_step(home, link.as_deref(), &target), &archive.version),
+        (None, Some(_)) => keep_link(link_step(home, link.as_deref(), &target), new),
         (None, None) => safe_link_step(machine, link.as_deref(), &target),
     });
     let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
@@ -146,21 +176,35 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
     [unpack].into_iter().chain(linked).chain(ignored).collect()
 }
 
+/// The version in `[kafka] home`, and the target if that is a link.
+fn in_home(machine: &Machine<'_>) -> (Option<String>, Option<PathBuf>) {
+    let home = &machine.config.kafka.home;
+    let place = machine.root.at(home);
+    (release_in(&place), fs::read_link(&place).ok().filter(|_| !is_of_packages(home)))
+}
+
 /// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without
 /// --force-local, tar would interpret a colon in the file name as the end of a host name.
-fn unpack_actions(archive: &Path, sha512: &str, target: &Path) -> Vec<Action> {
+fn unpack_actions(archive: &Path, download: Option<&Download>, target: &Path) -> Vec<Action> {
     let staging = temporary_name(target, "unpacking");
     let (file, into) = (archive.display().to_string(), staging.display().to_string());
     let tar = ["tar", "--force-local", "--extract", "--gzip", "--no-same-owner", "--strip-components=1"];
-    vec![
-        Action::Compare(archive.to_path_buf(), sha512.to_owned()),
-        // Remove the files of an interrupted setup.
-        Action::run(&["rm", "--recursive", "--force", &into]),
-        Action::run(&["mkdir", "--parents", &into]),
-        Action::run(&[tar.as_slice(), &["--directory", &into, "--file", &file]].concat()),
-        Action::run(&["chmod", "--recursive", "u=rwX,go=rX", &into]),
-        Action::Rename(staging, target.to_path_buf()),
-    ]
+    let extract = Action::run(&[tar.as_slice(), &["--directory", &into, "--file", &file]].concat());
+    // Remove the files of an interrupted setup.
+    let mut actions = vec![Action::run(&["rm", "--recursive", "--force", &into])];
+    match download {
+        None => actions.extend([Action::run(&["mkdir", "--parents", &into]), extract]),
+        Some(download) => actions.extend([
+            // No other user may replace the file after its check.
+            Action::run(&["mkdir", "--parents", "--mode=0700", &into]),
+            Action::Download(download.clone(), archive.to_owned()),
+            extract,
+            Action::run(&["rm", &file]),
+        ]),
+    }
+    actions.push(Action::run(&["chmod", "--recursive", "u=rwX,go=rX", &into]));
+    actions.push(Action::Rename(staging, target.to_path_buf()));
+    actions
 }
 
 fn temporary_name(path: &Path, doing: &str) -> PathBuf {
@@ -244,7 +288,7 @@ fn switch_to(machine: &Machine<'_>, wanted: &str, link: Option<&Path>) -> SetupS
     }
     if release_in(&machine.root.at(&target)).as_deref() != Some(wanted) {
         return cannot(format!(
-            "{shown} does not contain Kafka {wanted}: first unpack that version with setup --kafka FILE"
+            "{shown} does not contain Kafka {wanted}: first unpack that version with setup --kafka {wanted}"
         ));
     }
     forget_chosen(machine, wanted, safe_link_step(machine, link, &target))
@@ -391,12 +435,38 @@ pub fn checksum(text: &str) -> Result<String, String> {
     ))
 }
 
-fn archive(path: &Path, programs: &mut dyn Programs) -> Result<Archive, String> {
+pub(super) fn archive(path: &Path, programs: &mut dyn Programs) -> Result<Archive, String> {
+    check_gzip(path)?;
     let sha512 = sha512(path, programs)?;
     let list = ["tar", "--force-local", "--list", "--verbose", "--gzip", "--numeric-owner", "--quoting-style=escape"];
-    let listing = programs.stdout_of(&[list.as_slice(), &["--file", &path.to_string_lossy()]].concat())?;
+    let listing = programs.stdout_of(&[list.as_slice(), &["--file", &path.to_string_lossy()]].concat());
+    let listing =
+        listing.map_err(|error| format!("it cannot be listed; if it is incomplete, download it again ({error})"))?;
     let (version, files) = contents(&listing)?;
     Ok(Archive { sha512, version, files })
+}
+
+/// Names the usual mistakes, for which sha512sum and tar have no helpful message.
+fn check_gzip(path: &Path) -> Result<(), String> {
+    let help = "--kafka takes an archive, a URL, or a version such as 4.4.0";
+    let unreadable = |error: io::Error| match error.kind() {
+        ErrorKind::NotFound => format!("there is no such file; {help}"),
+        _ => format!("it cannot be read: {error}"),
+    };
+    match fs::metadata(path).map_err(unreadable)? {
+        meta if meta.is_dir() => {
+            return Err(format!("it is a directory; {help}. For an unpacked Kafka, set [kafka] home"));
+        }
+        meta if !meta.is_file() => return Err(format!("it is not a regular file; {help}")),
+        _ => {}
+    }
+    let mut head = Vec::new();
+    File::open(path).and_then(|file| file.take(512).read_to_end(&mut head)).map_err(unreadable)?;
+    match head.trim_ascii_start() {
+        [0x1f, 0x8b, ..] => Ok(()),
+        [b'<', ..] => Err(format!("it is a web page, such as an error page or a list of mirrors; {help}")),
+        _ => Err(format!("it is not a .tgz file; {help}")),
+    }
 }
 
 /// Returns the SHA-512 of a file, in lower case.

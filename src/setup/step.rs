@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 use crate::machine::atomic_write::{Durability, edit_whole, write_whole};
 
-use super::{Machine, release};
+use super::{Download, Machine, release};
 
 /// The state of a step before the setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -72,6 +72,8 @@ pub enum Action {
     Run(Vec<String>),
     /// Fails if the SHA-512 of the archive has changed since the archive was checked.
     Compare(PathBuf, String),
+    /// Downloads an archive to this file, and checks it.
+    Download(Download, PathBuf),
     /// Writes the second text into the file, in place of the first one. After a power failure the file has one of them.
     Write(PathBuf, [String; 2]),
     /// Writes a file that all users can read, with its directories.
@@ -94,6 +96,10 @@ impl fmt::Display for Action {
             Action::Run(argv) => write!(f, "$ {}", argv.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")),
             Action::Compare(archive, _) => {
                 write!(f, "check that {} has not changed since setup computed its SHA-512", archive.display())
+            }
+            Action::Download(download, _) => {
+                let expected = if download.sha512.is_some() { "--sha512" } else { "the .sha512 beside it" };
+                write!(f, "download {}, and compare it with {expected}", download.urls.join(" or "))
             }
             Action::Write(path, [old, new]) => {
                 write!(f, "change {}:", path.display())?;
@@ -198,6 +204,7 @@ impl Machine<'_> {
                 true => Ok(()),
                 false => Err(format!("{} has changed since setup checked it", archive.display())),
             },
+            Action::Download(download, file) => download.fetch(&self.root.at(file), self.programs),
             Action::Write(path, [_, new]) => edit_whole(&self.root.at(path), new.as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", path.display())),
             Action::Install(path, text) => {

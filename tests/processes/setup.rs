@@ -3,6 +3,7 @@
 
 mod bundle;
 mod cluster_id;
+mod init;
 mod machine;
 mod release;
 mod states;

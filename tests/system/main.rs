@@ -8,6 +8,7 @@ mod ansible;
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../support/builder.rs"]
 mod builder;
+mod download;
 mod java;
 mod journald;
 mod monitoring;

@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 use crate::release::release;
 
 /// Runs `script` in a namespace in which the command cannot change this machine.
-fn apart(dir: &Path, script: &str) -> Output {
+pub fn apart(dir: &Path, script: &str) -> Output {
     let prepare = "set -eu
         cp -a /etc/passwd /etc/group /etc/shadow /etc/gshadow /etc/nsswitch.conf /etc/login.defs /etc/ld.so.cache \"$1/\"
         for d in /opt /var/lib /var/cache /run /etc /mnt; do mount -t tmpfs tmpfs $d; done
@@ -31,7 +31,7 @@ fn apart(dir: &Path, script: &str) -> Output {
         .expect("unshare runs")
 }
 
-fn words(output: &Output) -> String {
+pub fn words(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 

@@ -77,6 +77,16 @@ pub(super) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> R
     T::deserialize(String::deserialize(from)?.into_deserializer())
 }
 
+pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    texts(from, "a list of URLs without a login, such as [\"https://mirror.example/kafka\"]", is_url)
+}
+
+/// Whether `setup` can download from this URL. It has no login, because it appears in messages and in `ps`.
+pub fn is_url(text: &str) -> bool {
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://")).unwrap_or_default();
+    !rest.is_empty() && rest.chars().all(|c| c.is_ascii_graphic() && !"@?#".contains(c))
+}
+
 pub(super) fn label<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     text(from, "a short text such as \"kafka\"", |text| {
         !text.trim().is_empty() && !text.contains(char::is_control) && text.chars().count() <= 200
@@ -282,7 +292,7 @@ fn host(text: &str) -> Option<String> {
 }
 
 /// By the rules of RFC 952 and 1123.
-fn is_host_name(text: &str) -> bool {
+pub(super) fn is_host_name(text: &str) -> bool {
     let label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')

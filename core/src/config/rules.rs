@@ -171,8 +171,8 @@ fn nodes(files: &Files<'_>, tables: &Tables) -> Result<Vec<Node>, ConfigError> {
     }
     if nodes.is_empty() {
         let read: Vec<&str> = files.0.iter().map(|file| file.name).collect();
-        let example =
-            "expected one for each machine of the cluster, with keys such as name = \"kafkanode1\" and id = 1";
+        let example = "expected one for each machine of the cluster, with keys such as name = \"kafkanode1\" and id = 1\n  \
+             = help: for a new cluster: kafka-node init HOST...; for a Kafka that runs here: kafka-node import";
         return Err(ConfigError::new(&format!("no [[node]] in {}, {example}", read.join(", "))));
     }
     check_leaving(files, &nodes)?;

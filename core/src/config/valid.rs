@@ -343,6 +343,9 @@ pub struct KafkaConfig {
     /// The directory that contains Kafka's jars.
     #[serde(deserialize_with = "notation::path")]
     pub home: PathBuf,
+    /// Where `setup` downloads releases. Never empty.
+    #[serde(deserialize_with = "notation::mirrors")]
+    pub mirrors: Vec<String>,
     /// Additional jars, after those in `home`.
     #[serde(deserialize_with = "notation::class_path")]
     pub class_path: Vec<PathBuf>,

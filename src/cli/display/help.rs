@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, Error};
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot"]),
     ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog"]),
-    ("Install", &["setup", "cert", "import", "takeover"]),
+    ("Install", &["init", "setup", "cert", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep", "warm"]),
 ];
 
@@ -64,6 +64,8 @@ watchdog
 watchdog off --cluster --for 2h --because "load test"
 watchdog on --cluster
 watchdog status --json
+init kafkanode1 kafkanode2 kafkanode3
+setup --kafka 4.4.0
 setup --kafka kafka_2.13-3.9.1.tgz
 cert
 cert create

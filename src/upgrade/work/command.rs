@@ -167,7 +167,7 @@ impl<O: Operator> Command<'_, O> {
         let bridge = bridge_version(config).ok_or_else(|| {
             refuse(
                 "only Kafka 3.9 can migrate from ZooKeeper, but Kafka 3.9 is not unpacked on this node\n  \
-                 help: unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka kafka_2.13-3.9.1.tgz",
+                 help: unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka 3.9.1",
             )
         })?;
         if secured::is_before_controllers(config) && secured::is_secured(config) {

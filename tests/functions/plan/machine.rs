@@ -144,7 +144,7 @@ fn the_facts_of_a_machine_are_read_and_a_plan_made_of_them() {
     machine.config.kafka.home = machine.path("opt/nothing");
     let refusal = host::facts(&machine.config, &machine.root).expect_err("there is nothing").to_string();
     assert!(refusal.starts_with("[kafka] home: "), "{refusal}");
-    let words = "opt/nothing has no kafka_*.jar in libs, lib, share/java/kafka or the directory itself: unpack kafka_2.13-2.6.0.tgz into this directory";
+    let words = "opt/nothing has no kafka_*.jar in libs, lib, share/java/kafka or the directory itself: run kafka-node setup --kafka 3.9.1";
     assert!(refusal.contains(words), "{refusal}");
     machine.write("opt/nothing/libs/kafka_2.13-4.0.0.jar", "").write("opt/nothing/libs/zookeeper-3.5.8.jar", "");
     let refusal = host::facts(&machine.config, &machine.root).expect_err("it is too new").to_string();

@@ -57,9 +57,9 @@ fn what_is_no_release_is_refused() {
     let (dir, root) = root();
     let text = dir.path().join("kafka_2.13-2.6.0.tgz");
     fs::write(&text, "<html>404</html>").expect("written");
-    assert!(refused(&root, &request(&text)).contains("not in gzip format"));
-    assert!(refused(&root, &request(&dir.path().join("nothing.tgz"))).contains("No such file"));
-    assert!(refused(&root, &request(dir.path())).contains("Is a directory"));
+    assert!(refused(&root, &request(&text)).contains("it is a web page"));
+    assert!(refused(&root, &request(&dir.path().join("nothing.tgz"))).contains("no such file; --kafka takes"));
+    assert!(refused(&root, &request(dir.path())).contains("set [kafka] home"));
     let good = release(dir.path(), "2.6.0", |_| {});
     let cut = dir.path().join("cut.tgz");
     let bytes = fs::read(&good).expect("there");

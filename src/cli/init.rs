@@ -1,0 +1,69 @@
+//! `kafka-node init`: writes the configuration of a new cluster, and prints the next commands.
+//!
+//! Effects: through `setup`, writes the configuration file; the terminal.
+
+use std::path::Path;
+
+use crate::config::{KRAFT_RELEASE, NewCluster, Source, ZOOKEEPER_RELEASE};
+use crate::setup::{quoted, random_id, write_new_cluster};
+
+use super::common::fail;
+use super::{DEFAULT_CONFIG, Exit, print};
+
+/// Arguments of `kafka-node init`.
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct InitArgs {
+    /// Host names of all machines; each must resolve on every node
+    #[arg(value_name = "HOST", required = true)]
+    hosts: Vec<String>,
+    /// Use ZooKeeper in place of KRaft, for Kafka 2.6 to 3.9
+    #[arg(long)]
+    zookeeper: bool,
+    /// With TLS, logins and ACLs
+    #[arg(long)]
+    secured: bool,
+}
+
+pub(super) fn init(source: &Source, args: &InitArgs) -> Exit {
+    let path = std::path::absolute(&source.path).unwrap_or_else(|_| source.path.clone());
+    let written = (!args.zookeeper).then(random_id).transpose().and_then(|id| {
+        write_new_cluster(&path, &NewCluster { hosts: &args.hosts, id: id.as_deref(), secured: args.secured })
+    });
+    match written {
+        Ok(copy) => {
+            let copy = copy.map(|copy| format!("; the former file, which set nothing, is {}", copy.display()));
+            print(&format!("wrote {}{}\n{}", path.display(), copy.unwrap_or_default(), next(source, &path, args)));
+            Exit::Yes
+        }
+        Err(error) => fail(Exit::No, &format!("error: {error}")),
+    }
+}
+
+fn next(source: &Source, path: &Path, args: &InitArgs) -> String {
+    let own_names = if source.node.is_some() { source.node.as_slice() } else { &source.host_names };
+    let is_here = |host: &String| own_names.iter().any(|name| name.eq_ignore_ascii_case(host));
+    let (file, is_in_place) = (quoted(&path.to_string_lossy()), path == Path::new(DEFAULT_CONFIG));
+    let mut lines = Vec::new();
+    if let Some(name) = own_names.first().filter(|_| !args.hosts.iter().any(is_here)) {
+        lines.push(format!("this machine, {name}, is not among the nodes; if it should be, correct its name there"));
+    }
+    let mut heading = Some("\nCopy it to the nodes; do not run init there:".to_owned());
+    for host in args.hosts.iter().filter(|host| !(is_in_place && is_here(host))) {
+        lines.extend(heading.take());
+        lines.push(format!(
+            "  ssh root@{host} mkdir -p /etc/kafka-node/conf.d && scp {file} root@{host}:{DEFAULT_CONFIG}"
+        ));
+    }
+    if args.secured {
+        let option = if is_in_place { String::new() } else { format!(" --config {file}") };
+        lines.push(format!(
+            "\nCreate the certificates here, and copy them as it says:\n  kafka-node{option} cert create"
+        ));
+    }
+    let release = if args.zookeeper { ZOOKEEPER_RELEASE } else { KRAFT_RELEASE };
+    lines.push(format!(
+        "\nOn every node, as root:\n  kafka-node setup --kafka {release}\n  systemctl enable --now kafka-node\n\n\
+         On one node, when all are ready:\n  kafka-node verify"
+    ));
+    lines.join("\n")
+}

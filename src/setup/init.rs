@@ -1,0 +1,75 @@
+//! Stores the configuration of a new cluster, unless an operator has written one.
+//!
+//! Effects: reads the configuration files; creates the main file and its directory.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use toml::Table;
+
+use crate::config::{self, DEFAULT_FILE, NewCluster};
+use crate::machine::atomic_write::{create_whole, edit_whole};
+
+/// Writes the file at the absolute `path`. Returns where it has kept a former file that had only comments.
+pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result<Option<PathBuf>, String> {
+    let (shown, text) = (path.display().to_string(), cluster.text()?);
+    let cannot = |error: io::Error| {
+        let help = if error.kind() == ErrorKind::PermissionDenied { "; run init as root" } else { "" };
+        format!("cannot write {shown}: {error}{help}")
+    };
+    let in_use = |name: &str| format!("{name} has a configuration already: edit it, or move it away for a new cluster");
+    let old = path.symlink_metadata().is_ok().then(|| config::bytes_of(path)).transpose().map_err(reason)?;
+    let sets_nothing = |file: Table| file.values().all(is_empty);
+    if old.as_ref().is_some_and(|old| !config::written(&shown, old).is_ok_and(sets_nothing)) {
+        return Err(in_use(&shown));
+    }
+    let mut files = config::drop_ins(path).map_err(reason)?;
+    for (name, bytes) in &files {
+        let file: Table = config::written(name, bytes).map_err(reason)?;
+        if file.contains_key("node") || file.get("cluster").is_some_and(|table| table.get("id").is_some()) {
+            return Err(in_use(name));
+        }
+    }
+    files.insert(0, (shown.clone(), text.clone().into_bytes()));
+    config::read(&files, cluster.hosts.first().map(String::as_str), &[]).map_err(reason)?;
+
+    let Some(old) = old else {
+        // The group kafka may not exist yet, and the text has no secret.
+        let created = create_directory(path).and_then(|()| create(path, text.as_bytes(), 0o644));
+        return created.map(|()| None).map_err(cannot);
+    };
+    // Other comments are those of an earlier package, or of an operator.
+    let copy = (old != DEFAULT_FILE.as_bytes()).then(|| PathBuf::from(format!("{shown}.orig")));
+    if let Some(copy) = &copy {
+        create(copy, &old, 0o600).map_err(cannot)?;
+    }
+    edit_whole(path, text.as_bytes()).map(|()| copy).map_err(cannot)
+}
+
+fn reason(error: impl ToString) -> String {
+    error.to_string().trim_start_matches("error: ").to_owned()
+}
+
+fn is_empty(value: &toml::Value) -> bool {
+    value.as_table().is_some_and(|table| table.values().all(is_empty))
+}
+
+/// Creates the directory of `file` if it is missing, with `conf.d`. The service must enter them, whatever the umask.
+fn create_directory(file: &Path) -> io::Result<()> {
+    let Some(directory) = file.parent().filter(|directory| !directory.exists()) else { return Ok(()) };
+    let drop_ins = directory.join("conf.d");
+    fs::create_dir_all(&drop_ins)?;
+    [directory, &drop_ins].iter().try_for_each(|path| fs::set_permissions(path, Permissions::from_mode(0o755)))
+}
+
+fn create(path: &Path, text: &[u8], mode: u32) -> io::Result<()> {
+    create_whole(path, text, mode)?;
+    if path.is_symlink() || fs::read(path)? != text {
+        return Err(io::Error::other(format!("{} exists; move it away", path.display())));
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}

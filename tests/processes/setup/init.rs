@@ -1,0 +1,85 @@
+//! `kafka-node init`: what it writes, and what it leaves alone.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::process::Command;
+
+use kafka_node::config::{self, DEFAULT_FILE};
+
+/// Whether the command succeeded, and its output.
+fn init(file: &Path, arguments: &str) -> (bool, String) {
+    let script = format!("umask 077; \"$0\" --config \"$1\" --node k1 init {arguments} 2>&1");
+    let output = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_kafka-node")]).arg(file).output();
+    let output = output.expect("a shell");
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn text(file: &Path) -> String {
+    fs::read_to_string(file).expect("the file")
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).expect("it exists").mode() & 0o777
+}
+
+#[test]
+fn every_size_and_kind_is_valid_on_every_node() {
+    let mut ids = std::collections::BTreeSet::new();
+    for (size, voters) in [(1, 1), (2, 1), (3, 3), (6, 3), (7, 3)] {
+        for options in ["", "--secured", "--zookeeper", "--zookeeper --secured"] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let file = dir.path().join("etc/a.toml");
+            let hosts: Vec<String> = (1..=size).map(|number| format!("k{number}")).collect();
+            let (is_done, said) = init(&file, &format!("{} {options}", hosts.join(" ")));
+            assert!(is_done, "{said}");
+            assert_eq!([mode(&dir.path().join("etc")), mode(&file)], [0o755, 0o644]);
+            let read = |host: &String| config::read(&[("a".to_owned(), text(&file))], Some(host), &[]).expect("valid");
+            let (all, is_kraft) = (hosts.iter().map(read).collect::<Vec<_>>(), !options.contains("zookeeper"));
+            assert_eq!(all.iter().filter(|config| config.this_node().votes).count(), voters);
+            assert_eq!(all[0].this_node().is_combined(), is_kraft && size <= 6);
+            assert_eq!(all[0].security.enabled, options.contains("secured"));
+            assert_eq!(all[0].cluster_id().is_some_and(|id| ids.insert(id.to_owned())), is_kraft);
+            assert_eq!(said.contains("--kafka 4."), is_kraft, "{said}");
+        }
+    }
+}
+
+#[test]
+fn the_file_of_the_package_is_replaced_and_keeps_its_mode() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("a.toml");
+    fs::write(&file, DEFAULT_FILE).expect("written");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("a mode");
+    let said = init(&file, "k1 k2 k3 k4 --secured").1.replace(&*dir.path().to_string_lossy(), "/root");
+    assert_eq!((mode(&file), fs::read_dir(&dir).expect("a directory").count()), (0o640, 1));
+    let written = text(&file);
+    insta::assert_snapshot!(said + "\n" + &written.replace(written.split('"').nth(1).expect("the id"), "RANDOM"));
+}
+
+#[test]
+fn nothing_of_an_operator_is_lost() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, copy, drop_in] = ["a.toml", "a.toml.orig", "conf.d/b.toml"].map(|name| dir.path().join(name));
+    let refused = |old: &str, hosts: &str, words: &str| {
+        fs::write(&file, old).expect("written");
+        let (is_done, said) = init(&file, hosts);
+        assert!(!is_done && said.contains(words) && text(&file) == old, "{said}");
+    };
+    for old in ["[[node]]\nname = 'a'\nid = 1\n", "no TOML", &DEFAULT_FILE.replace("#port = 9092", "port = 1")] {
+        refused(old, "k1", "a.toml has a configuration already");
+    }
+    refused("", "k1 K1", "named twice");
+    for hosts in ["k1,k2", "127.0.0.1", "root@k1", "''"] {
+        refused("", hosts, "is not a host name");
+    }
+    fs::write(&file, "# my notes\n[kafka]\n").expect("written");
+    assert!(init(&file, "k2").1.contains("this machine, k1, is not among the nodes"));
+    refused("# other notes\n", "k1", "a.toml.orig exists");
+    assert_eq!(text(&copy), "# my notes\n[kafka]\n");
+    fs::create_dir(dir.path().join("conf.d")).expect("made");
+    for own in ["node = [{ name = 'k1', id = 1 }]", "cluster.id = 'a'"] {
+        fs::write(&drop_in, own).expect("written");
+        refused(DEFAULT_FILE, "k1", "b.toml has a configuration already");
+    }
+}

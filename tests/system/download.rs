@@ -1,0 +1,120 @@
+//! `setup --kafka VERSION` with the real curl, on the machine of `setup`. Every configuration names mirrors that the
+//! test has started.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::mpsc::{self, Receiver};
+
+use tempfile::TempDir;
+
+use crate::release::release;
+use crate::setup::{apart, words};
+
+/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing.
+const PREPARE: &str = r#"cd "$3"; PATH=$PATH:${2%/*}; export KAFKA_NODE_NAME=localhost
+    name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
+    mkdir -p good/4.4.0; cp $name $file
+    echo "$name: $(echo $sum | tr a-f A-F | fold -w8 | xargs -n6)" >$file.sha512
+    kafka-node init localhost
+    echo "kafka.log_dirs = ['/mnt/kafka']
+    kafka.mirrors = ['$url/empty', '$url/good/']" >/etc/kafka-node/conf.d/test.toml
+    ends() {
+        code=$1 words=$2; shift 2
+        kafka-node setup "$@" >said 2>&1 && found=0 || found=$?
+        cat said; echo "expected $code: $words"; test $found = $code; grep -q -- "$words" said
+    }
+    fails() { ends 1 "$@" --yes; test -z "$(ls -A /opt)"; }
+"#;
+
+/// Serves the files of `dir`, also as a proxy. Returns its URL and the targets of the requests.
+fn serve(dir: &TempDir) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let (root, own, (sender, requests)) = (dir.path().to_owned(), url.clone(), mpsc::channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let target = head[0].split(' ').nth(1).expect("a target");
+            sender.send(target.replace(&own, "proxy:")).expect("the test runs");
+            let body = fs::read(root.join(&target.trim_start_matches(&own)[1..]));
+            let (status, body) = body.map_or((404, Vec::new()), |body| (200, body));
+            let length = body.len() + usize::from(root.join("cut").exists());
+            let head = format!("HTTP/1.0 {status} -\r\nContent-Length: {length}\r\n\r\n");
+            let _ = stream.write_all(&[head.into_bytes(), body].concat());
+        }
+    });
+    (url, requests)
+}
+
+/// Runs a script, which must succeed, and returns its requests.
+fn requests_of(script: &str) -> Vec<String> {
+    let dir = tempfile::tempdir().expect("a directory");
+    for version in ["4.4.0", "4.3.0"] {
+        release(dir.path(), version, |_| {});
+    }
+    let (url, requests) = serve(&dir);
+    let output = apart(dir.path(), &format!("url={url}\n{PREPARE}\n{script}"));
+    assert!(output.status.success(), "{}", words(&output));
+    requests.try_iter().map(|target| target.replace("4.4.0/kafka_2.13-4.4.0", "")).collect()
+}
+
+#[test]
+fn a_release_is_downloaded_once_and_only_after_the_confirmation() {
+    let script = r#"kafka-node check | grep 'kafka-node setup --kafka 4.4.0'
+        ends 0 "download $url/empty/" --kafka 4.4.0 --dry-run
+        ends 2 'no terminal' --kafka 4.4.0
+        echo n | script -qc 'kafka-node setup --kafka 4.4.0' /dev/null | grep 'nothing was changed'
+        test -z "$(find /opt /mnt -mindepth 1)"
+        echo y | script -qec 'kafka-node setup --kafka 4.4.0' /dev/null >said; cat said; grep -q '# 100.0%' said
+        test "$(ls -A /opt | xargs)" = 'kafka kafka-4.4.0'; diff -r /opt/kafka/ kafka_2.13-4.4.0
+        test $(stat -c %a /opt/kafka-4.4.0) = 755
+        ends 0 'nothing to change' --kafka 4.4.0 --yes
+        rm /opt/kafka; ends 0 '1 changed' --kafka $url/$file --yes
+        rm -r /opt/kafka/libs; ends 1 'move the directory away' --kafka 4.4.0 --yes"#;
+    assert_eq!(requests_of(script), ["/empty/.tgz.sha512", "/good/.tgz.sha512", "/good/.tgz"]);
+}
+
+#[test]
+fn a_failed_download_says_why_and_leaves_no_file() {
+    requests_of(
+        r#"fails 'not found; check the version' --kafka 4.4.9
+        fails 'or a version such as' --kafka 4.4
+        ends 2 'ends like' --kafka $url/downloads
+        ends 2 netrc --kafka http://me:secret@${url#http://}/$file
+        touch cut; fails 'closed too early' --kafka 4.4.0 --sha512 $sum; rm cut
+        echo '<html>' >$file; fails 'a web page' --kafka 4.4.0
+        cp kafka_2.13-4.3.0.tgz $file; fails "but should be $sum" --kafka 4.4.0
+        sha512sum $file >$file.sha512; fails 'contains Kafka 4.3.0' --kafka 4.4.0
+        echo '<html>' >$file.sha512; fails 'is no SHA-512' --kafka 4.4.0
+        rm $file.sha512; cp $name $file; fails 'use --sha512' --kafka $url/$file
+        ends 0 '"ok": true' --kafka $url/$file --sha512 $sum --yes --json"#,
+    );
+}
+
+#[test]
+fn the_proxy_and_the_authorities_of_the_machine_are_used() {
+    let script = r#"export OPENSSL_CONF=/dev/null
+        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=IP:127.0.0.1 -keyout key -out ca
+        openssl s_server -WWW -accept 127.0.0.1:0 -key key -cert ca >server 2>&1 &
+        trap "kill $!" EXIT
+        timeout 60 sh -c 'until grep -q ACCEPT server; do sleep 0.1; done'
+        secure=https://$(sed -n 's/^ACCEPT //p' server)/$file
+        fails 'not trusted' --kafka $secure
+        export CURL_CA_BUNDLE=ca; ends 0 'to start the node' --kafka $secure --yes
+        rm -r /opt/kafka /opt/kafka-4.4.0
+        export http_proxy=$url; ends 0 'to start the node' --kafka $url/$file --yes"#;
+    assert_eq!(requests_of(script), ["proxy:/good/.tgz.sha512", "proxy:/good/.tgz"]);
+}
+
+#[test]
+fn nodes_that_get_kafka_4_without_an_id_are_not_told_to_start() {
+    requests_of(
+        r#"echo "node = [{ name = 'localhost', id = 1, address = '127.0.0.1' }, { name = 'b', id = 2, address = '127.0.0.2' }]
+        zookeeper.data_dir = '/mnt/zookeeper'" >/etc/kafka-node/kafka-node.toml
+        for run in first second; do
+            ends 0 'Kafka 4 cannot start without' --kafka 4.4.0 --yes; test -z "$(grep 'to start the node' said)"
+        done"#,
+    );
+}
