@@ -36,6 +36,8 @@ URL: file:///usr/share/doc/kafka-node/README.md
 # By capability: Java 8, 11, 17 and later of every distribution provide it. The epoch is theirs, and "1.8" is Java 8.
 Requires: java-headless >= 1:1.8
 Requires: systemd
+Requires: curl
+Requires: tar
 Requires(pre): shadow-utils
 Requires(pre): glibc-common
 Requires(post): systemd

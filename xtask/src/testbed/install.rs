@@ -23,7 +23,7 @@ const STEPS: Duration = Duration::from_secs(240);
 const SERVE: Duration = Duration::from_secs(240);
 /// The packages in the root file system, in addition to Debian's essential packages and Java.
 pub const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,\
-                           passwd,tar,gzip,man-db,ufw,python3,python3-apt";
+                           passwd,tar,gzip,curl,man-db,ufw,python3,python3-apt";
 /// The programs that create a bed.
 const PROGRAMS: [Program; 6] = [
     ("systemd-nspawn", "systemd-container", "systemd-container"),
