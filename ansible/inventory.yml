@@ -1,5 +1,5 @@
 ---
-# Three nodes with ZooKeeper. roles/kafka_node/meta/argument_specs.yml describes all variables.
+# Three nodes with KRaft. roles/kafka_node/meta/argument_specs.yml describes all variables.
 kafka:
   hosts:
     kafkanode1:
@@ -10,8 +10,14 @@ kafka:
       kafka_node_id: 3
   vars:
     kafka_node_package: kafka-node_0.4.0-1_amd64.deb
-    kafka_node_kafka: kafka_2.13-2.6.0.tgz
+    kafka_node_kafka: 4.4.0
     kafka_node_config:
+      cluster:
+        # Give each cluster its own, before the first run: openssl rand -base64 16 | tr +/ AB | tr -d =
+        id: MkU3OEVBNTcwNTJENDM2Qg
+      controller:
+        combined: true
+        quorum: dynamic
       kafka:
         heap: 2g
         properties:

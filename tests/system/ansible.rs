@@ -70,6 +70,9 @@ case $* in
 *show*) printf 'LoadState=loaded\nActiveState=%s\nMainPID=1\n' "$STATE" ;;
 *is-enabled*) echo enabled ;;
 *preview) grep -q retention "$2" && [ "$HOST" = k3 ] && echo 'it deletes orders' && exit 1; exit 0 ;;
+setup*) echo "$HOST $*" >>"$(dirname "$0")/calls"
+  grep -q cluster "$(dirname "$0")/$HOST.toml" && state=already || state=left
+  echo '{"steps": [{"what": "[cluster] id in a", "words": "it is not set", "state": "'$state'"}]}' ;;
 *) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo "{\"changed\": true, \"steps\": [{}], \"irreversible\": [$LOSS]}" ;;
 esac
 "#;
@@ -87,7 +90,10 @@ fn calls(dir: &TempDir) -> Vec<String> {
 
 /// Runs one file of the role's `tasks`. Returns the directory of the hosts' files, and the output of a failure.
 fn play(tasks: &str, running: &[&str], options: &[&str]) -> (TempDir, String) {
-    let dir = tempfile::tempdir().expect("a directory");
+    play_in(tempfile::tempdir().expect("a directory"), tasks, running, options)
+}
+
+fn play_in(dir: TempDir, tasks: &str, running: &[&str], options: &[&str]) -> (TempDir, String) {
     let write = |name: &str, text: &str| fs::write(dir.path().join(name), text).expect("written");
     for program in ["kafka-node", "systemctl"] {
         write(program, FAKE);
@@ -144,6 +150,28 @@ fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
     assert!(failure.contains("This cannot be undone: it deletes orders."), "{failure}");
     assert_eq!(calls(&dir), ["k2 apply --dry-run --json"]);
     assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json");
+}
+
+#[test]
+fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
+    let run = |dir, config: serde_json::Value| {
+        let (owner, hosts) = (json!({ "group": "root" }), json!(["k2"]));
+        let variables = json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_owner": owner, "kafka_node_staying": hosts });
+        play_in(dir, "configure", &[], &["--limit=k2", "--extra-vars", &variables.to_string()])
+    };
+    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), json!({}));
+    assert!(failure.contains("Kafka 4 needs cluster.id in kafka_node_config: it is not set"), "{failure}");
+
+    let file = dir.path().join("k2.toml");
+    let text = || fs::read_to_string(&file).expect("the file");
+    let migrated = kafka_node::config::rewritten("k2.toml", &text(), "orders").expect("what setup writes");
+    fs::write(&file, &migrated).expect("written");
+    let (dir, failure) = run(dir, json!({}));
+    assert!(failure.contains("Add cluster: {id: 'orders'}") && text() == migrated, "{failure}");
+
+    let (dir, failure) = run(dir, json!({ "cluster": { "id": "orders" } }));
+    assert_eq!(failure, "");
+    assert_eq!(calls(&dir).last().expect("a call"), "k2 setup --json --yes --kafka 4.4.0");
 }
 
 #[test]

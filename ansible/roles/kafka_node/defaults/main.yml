@@ -1,7 +1,7 @@
 ---
 # meta/argument_specs.yml describes these variables.
 kafka_node_package: kafka-node
-kafka_node_java_package: "{{ 'default-jre-headless' if ansible_facts['os_family'] == 'Debian' else 'java-11-openjdk-headless' }}"
+kafka_node_java_package: "{{ kafka_node_java_17 if kafka_node_kafka | basename is match('(kafka_[0-9.]+-)?[4-9][.]') else kafka_node_java_11 }}"
 kafka_node_kafka: ""
 kafka_node_kafka_sha512: ""
 kafka_node_group: kafka

@@ -26,11 +26,11 @@ argument_specs:
         description: The package with Java, or "" for none. Kafka 4 needs Java 17 or later.
         type: str
       kafka_node_kafka:
-        description: An archive of Kafka on the control machine, or "" if the hosts have Kafka already.
+        description: A version or URL of Kafka that the hosts download, an archive on the control machine, or "" if the hosts have Kafka already.
         type: str
         default: ""
       kafka_node_kafka_sha512:
-        description: The SHA-512 of that archive, from Kafka's download page.
+        description: The SHA-512 of that archive, from Kafka's download page. A download is checked without it too.
         type: str
         default: ""
       kafka_node_group:

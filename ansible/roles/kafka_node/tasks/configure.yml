@@ -15,6 +15,23 @@
     follow: true
   register: kafka_node_present
 
+# After a migration, kafka-node setup has written it.
+- name: Read the id of the cluster in that file
+  ansible.builtin.command:
+    argv: [awk, -F, '"', '/^ *\[/ { table = $0 } table ~ /\[cluster\]/ && /^ *id *=/ { print $2 }', "{{ kafka_node_file }}"]
+  register: kafka_node_cluster
+  changed_when: false
+  check_mode: false
+  when: kafka_node_present.stat.exists and not kafka_node_config.cluster.id | default('')
+
+- name: Check that a KRaft cluster keeps its id
+  ansible.builtin.assert:
+    that: not kafka_node_cluster.stdout | default('')
+    fail_msg: >-
+      This cluster uses KRaft. Add cluster: {id: '{{ kafka_node_cluster.stdout | default('') }}'} to kafka_node_config.
+      After a migration, also make the other edits that this shows on a host: diff {{ kafka_node_file }}.zookeeper {{ kafka_node_file }}
+    quiet: true
+
 - name: Check that all hosts get the same configuration
   ansible.builtin.assert:
     that: kafka_node_of_hosts | map(attribute='kafka_node_digest') | unique | length == 1
@@ -44,7 +61,7 @@
     src: kafka-node.toml.j2
     dest: "{{ kafka_node_file }}"
     owner: root
-    group: kafka
+    group: "{{ kafka_node_owner.group }}"
     mode: "0640"
     # 78 is the exit code for an invalid configuration. The next task reports other problems.
     validate: /bin/sh -c 'kafka-node --config "$0" setup --dry-run >/dev/null; test $? -ne 78' %s
@@ -53,10 +70,21 @@
 
 - name: Prepare directories, Kafka and the firewall
   ansible.builtin.command:
-    argv: "{{ ['kafka-node', 'setup', '--json', '--yes'] + archive + sha512 }}"
+    argv: "{{ ['kafka-node', 'setup', '--json', '--yes'] + release + sha512 }}"
   vars:
-    archive: "{{ ['--kafka', kafka_node_downloads ~ '/' ~ kafka_node_kafka | basename] if kafka_node_kafka else [] }}"
+    release: "{{ ['--kafka', kafka_node_release] if kafka_node_kafka else [] }}"
     sha512: "{{ ['--sha512', kafka_node_kafka_sha512] if kafka_node_kafka and kafka_node_kafka_sha512 else [] }}"
   register: kafka_node_setup
   changed_when: kafka_node_setup.rc == 0 and 'change' in (kafka_node_setup.stdout | from_json).steps | map(attribute='state')
   when: not ansible_check_mode
+
+# In a running cluster that has migrated, a node learns the id from the others.
+- name: Check that a new cluster with Kafka 4 has an id
+  ansible.builtin.assert:
+    that: missing | length == 0 or kafka_node_of_hosts | selectattr('kafka_node_runs') | list | length > 0
+    fail_msg: "Kafka 4 needs cluster.id in kafka_node_config: {{ missing | map(attribute='words') | join }}"
+    quiet: true
+  vars:
+    missing: >-
+      {{ (kafka_node_setup.stdout | from_json).steps | selectattr('what', 'match', '.cluster. id') | selectattr('state', 'eq', 'left') | list }}
+  when: not ansible_check_mode and kafka_node_has_all_hosts | bool

@@ -15,7 +15,7 @@
     src: "{{ item }}"
     dest: "{{ kafka_node_downloads }}/{{ item | basename }}"
     mode: "0644"
-  loop: "{{ [kafka_node_package if kafka_node_package_is_file | bool else '', kafka_node_kafka] | select | list }}"
+  loop: "{{ [kafka_node_package if kafka_node_package_is_file | bool else '', kafka_node_archive] | select | list }}"
   register: kafka_node_copied
 
 # A new package replaces the running supervisor in place, and restarts no JVM.
