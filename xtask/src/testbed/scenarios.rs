@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 
-use super::bed::{Bed, Kafka, MOST_NODES, Node, Settings};
+use super::bed::{Bed, Kafka, MOST_NODES, Node, Settings, Suite};
 use super::{install, network, power};
 use crate::fetch;
 use crate::files;
@@ -121,8 +121,9 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
     let needs_zookeeper = name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
     match name {
         "upgrade" | "remove" if package.is_none() => Some("needs a package"),
-        "readme" | "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
-        "readme" if settings.is_kraft() => Some("types the README's commands, which name Kafka 2"),
+        "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
+        "readme" if package == Some(Family::Rpm) => Some("needs a .deb or --by-hand"),
+        "readme" if matches!(settings.root, Suite::Bullseye) => Some("needs Java 17"),
         "replace-disk" if !dynamic => Some("needs --dynamic"),
         "apply-quorum" if kafka == Kafka::Three && !dynamic => Some("needs --dynamic or Kafka 4"),
         "apply-faults" if combined || settings.is_kraft() && !dynamic => Some("needs ZooKeeper, or --dynamic alone"),

@@ -29,7 +29,7 @@
     that: not kafka_node_cluster.stdout | default('')
     fail_msg: >-
       This cluster uses KRaft. Add cluster: {id: '{{ kafka_node_cluster.stdout | default('') }}'} to kafka_node_config.
-      After a migration, also make the other edits that this shows on a host: diff {{ kafka_node_file }}.zookeeper {{ kafka_node_file }}
+      After a migration, also remove ZooKeeper's roles and settings from the inventory, as ansible.md describes.
     quiet: true
 
 - name: Check that all hosts get the same configuration

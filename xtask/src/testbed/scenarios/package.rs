@@ -9,8 +9,8 @@ use super::unit::CONFIGURATION;
 use crate::files;
 use crate::load::IDEMPOTENT;
 use crate::package::Family;
-use crate::task::seconds;
-use crate::testbed::bed::{Bed, Node};
+use crate::task::{name, seconds};
+use crate::testbed::bed::{Bed, Kafka, Node};
 use crate::testbed::{self, install};
 
 /// The longest allowed gap between two acknowledged writes in seconds while no broker restarts. It is generous, because
@@ -20,6 +20,13 @@ const LONGEST_GAP: f64 = 5.0;
 /// normally: a stop writes offsets, snapshots and Kafka's internal topics, and the broker finishes earlier deletions.
 const KEPT: &str = "cd /data && find . \\( -name meta.properties -o -name myid -o -path './kafka/*/*.log' \\) \
                     ! -path '*-delete/*' ! -path '*/kafka-node-verify-*' ! -path '*/__*' -exec sha256sum {} + | sort -k 2";
+/// Serves the archive `$1` of the release `$0` inside a node, as its only mirror.
+const MIRROR: &str = r#"mkdir -p /etc/kafka-node/conf.d "/srv/$0"
+echo 'kafka.mirrors = ["http://127.0.0.1:8000"]' >/etc/kafka-node/conf.d/mirror.toml
+ln -s "$1" "/srv/$0/"
+sha512sum "$1" >"/srv/$0/${1##*/}.sha512"
+systemd-run python3 -m http.server --bind 127.0.0.1 --directory /srv 8000
+curl --silent --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:8000/"#;
 
 /// Follows the README on empty nodes that are set up like an Ubuntu server: the own name has the address 127.0.1.1,
 /// and ufw is active.
@@ -29,13 +36,12 @@ pub fn readme(bed: &Bed<'_>) -> Result<String> {
         let found = page.lines().find(|line| line.starts_with(start));
         found.with_context(|| format!("the README has no command {start}"))
     };
-    let configuration = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
-    let configuration = configuration.context("the README has no configuration")?;
+    let init = line("kafka-node init ")?;
     let (package, setup) = (line("apt install ")?, line("kafka-node setup ")?);
     let (start, verify) = (line("systemctl enable ")?, line("kafka-node verify")?);
     testbed::recreate(bed)?;
     install::share(bed)?;
-    files::write(bed.share().join("kafka-node.toml"), configuration)?;
+    let archive = install::share_file(bed, &install::tarball(bed.task, Kafka::Four)?)?;
     // On a terminal, on which the operator confirms each question.
     let typed = |node: Node<'_>, line: &str| {
         let terminal = "cd /mnt/share && echo y | script --quiet --return --command \"$0\" /dev/null";
@@ -46,7 +52,14 @@ pub fn readme(bed: &Bed<'_>) -> Result<String> {
             "sed -i 's/^{} /127.0.1.1 /' /etc/hosts && ufw logging off && ufw --force enable",
             node.address()
         ))?;
-        typed(node, package)?;
+        // Without a package: what `cargo install --root /usr/local` leaves.
+        typed(node, if bed.family().is_some() { package } else { "install kafka-node /usr/local/bin/" })
+    })?;
+    typed(bed.node(1), init)?;
+    // The nodes have no ssh for the copy.
+    files::write(bed.share().join("kafka-node.toml"), bed.node(1).command(&["cat", CONFIGURATION])?)?;
+    bed.on_all_nodes(|node| {
+        node.command(&["sh", "-ec", MIRROR, &name(&Kafka::Four), &archive])?;
         node.shell(&format!("cat /mnt/share/kafka-node.toml >{CONFIGURATION}"))?;
         let found = node.shell("kafka-node check 2>&1 || true")?;
         let knows = found.contains("own-name-loopback") && found.contains("firewall-closed");
@@ -61,7 +74,7 @@ pub fn readme(bed: &Bed<'_>) -> Result<String> {
     }
     typed(bed.node(1), verify)?;
     // From outside the nodes, only the broker is reachable.
-    for (port, expected) in [("9092", true), ("2181", false)] {
+    for (port, expected) in [("9092", true), ("9093", false)] {
         let connect = format!("exec 3<>/dev/tcp/{}/{port}", bed.node(1).address());
         let mut client = std::process::Command::new("ip");
         client.args(["netns", "exec", &bed.switch(), "timeout", "2", "bash", "-c", &connect]);
