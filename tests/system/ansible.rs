@@ -64,6 +64,29 @@ fn any_text_of_the_inventory_arrives_in_the_configuration() {
     kafka_node::config::read(&[("kafka-node.toml".into(), text)], Some("k1"), &[]).expect("kafka-node accepts it");
 }
 
+#[test]
+fn java_and_the_source_of_kafka_follow_from_the_release() {
+    let url = "https://mirror.example/kafka_2.13-4.4.0.tgz";
+    let cases = [
+        ("Debian", "22", "4.4.0", "openjdk-17-jre-headless", false),
+        ("Debian", "13", "4.4.0", "default-jre-headless", false),
+        ("RedHat", "9", url, "java-17-openjdk-headless", false),
+        ("RedHat", "7", "files/kafka_2.13-4.4.0.tgz", "", true),
+        ("RedHat", "9", "kafka_2.13-2.6.0.tgz", "java-11-openjdk-headless", true),
+    ];
+    let tasks = cases.map(|(family, major, release, java, is_copied)| {
+        let archive = if is_copied { release } else { "" };
+        let that = [format!("kafka_node_java_package == '{java}'"), format!("kafka_node_archive == '{archive}'")];
+        let facts = json!({ "os_family": family, "distribution_major_version": major });
+        json!({ "assert": { "that": that }, "vars": { "ansible_facts": facts, "kafka_node_kafka": release } })
+    });
+    let files = ["defaults", "vars"].map(|name| format!("{ANSIBLE}/roles/kafka_node/{name}/main.yml"));
+    let play = json!([{ "hosts": "localhost", "gather_facts": false, "vars_files": files, "tasks": tasks }]);
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::write(dir.path().join("play.yml"), play.to_string()).expect("written");
+    output(Command::new("ansible-playbook").arg("play.yml").current_dir(&dir).env("HOME", dir.path()));
+}
+
 /// A fake of both kafka-node and systemctl. It notes each command that matters with its host.
 const FAKE: &str = r#"#!/bin/sh
 case $* in

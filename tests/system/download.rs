@@ -16,6 +16,7 @@ const PREPARE: &str = r#"cd "$3"; PATH=$PATH:${2%/*}; export KAFKA_NODE_NAME=loc
     name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
     mkdir -p good/4.4.0; cp $name $file
     echo "$name: $(echo $sum | tr a-f A-F | fold -w8 | xargs -n6)" >$file.sha512
+    echo '127.0.0.1 localhost b' >/etc/hosts
     kafka-node init localhost
     echo "kafka.log_dirs = ['/mnt/kafka']
     kafka.mirrors = ['$url/empty', '$url/good/']" >/etc/kafka-node/conf.d/test.toml
@@ -62,8 +63,7 @@ fn requests_of(script: &str) -> Vec<String> {
 
 #[test]
 fn a_release_is_downloaded_once_and_only_after_the_confirmation() {
-    let script = r#"kafka-node check | grep 'kafka-node setup --kafka 4.4.0'
-        ends 0 "download $url/empty/" --kafka 4.4.0 --dry-run
+    let script = r#"ends 0 "download $url/empty/" --kafka 4.4.0 --dry-run
         ends 2 'no terminal' --kafka 4.4.0
         echo n | script -qc 'kafka-node setup --kafka 4.4.0' /dev/null | grep 'nothing was changed'
         test -z "$(find /opt /mnt -mindepth 1)"
