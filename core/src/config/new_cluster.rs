@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::notation::is_host_name;
 
-/// The releases that messages suggest: the latest tested one, and the latest with ZooKeeper.
+/// The releases that messages suggest: the latest tested ones with KRaft and with ZooKeeper.
 pub const KRAFT_RELEASE: &str = "4.4.0";
 pub const ZOOKEEPER_RELEASE: &str = "3.9.1";
 /// In a larger cluster three more JVMs cost little, and the crash of a broker then costs no vote.
@@ -39,6 +39,10 @@ impl NewCluster<'_> {
         }
         text += "\n[kafka]\n# One directory for each disk.\nlog_dirs = [\"/data/kafka\"]\n\n\
                  # Kafka's own properties, e.g. log.retention.hours = 72\n[kafka.properties]\n";
+        if self.hosts.len() >= 3 {
+            text += "# An acknowledged record is on two brokers. Set 1 on a topic with fewer than three replicas.\n\
+                     min.insync.replicas = 2\n";
+        }
         if self.secured {
             text +=
                 "\n[security]\n# TLS, logins and ACLs, with the bundles of kafka-node cert create.\nenabled = true\n";

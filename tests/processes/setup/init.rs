@@ -38,6 +38,7 @@ fn every_size_and_kind_is_valid_on_every_node() {
             let (all, is_kraft) = (hosts.iter().map(read).collect::<Vec<_>>(), !options.contains("zookeeper"));
             assert_eq!(all.iter().filter(|config| config.this_node().votes).count(), voters);
             assert_eq!(all[0].this_node().is_combined(), is_kraft && size <= 6);
+            assert_eq!(text(&file).contains("\nmin.insync.replicas = 2\n"), size >= 3);
             assert_eq!(all[0].security.enabled, options.contains("secured"));
             assert_eq!(all[0].cluster_id().is_some_and(|id| ids.insert(id.to_owned())), is_kraft);
             assert_eq!(said.contains("--kafka 4."), is_kraft, "{said}");
