@@ -102,7 +102,17 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         return fail(Exit::Usage, "error: --json needs --yes or --dry-run, because it cannot ask for confirmation");
     }
     let given = args.kafka.as_deref();
-    let download = match given.map_or(Ok(None), |it| Download::of(it, &config.kafka.mirrors, args.sha512.as_deref())) {
+    let file = given.filter(|path| path.is_file());
+    if let Some(name) = file.and_then(named_version).filter(|version| file == Some(Path::new(version))) {
+        print_remark(
+            Priority::Warning,
+            &format!("warning: {name} is a file in this directory, so it is used in place of a download"),
+        );
+    }
+    let download = match given
+        .filter(|_| file.is_none())
+        .map_or(Ok(None), |it| Download::of(it, &config.kafka.mirrors, args.sha512.as_deref()))
+    {
         Ok(download) => download,
         Err(error) => return fail(Exit::Usage, &format!("error: --kafka: {error}")),
     };

@@ -1,18 +1,18 @@
 //! Downloads a release of Kafka with the machine's curl, which knows the machine's proxy and certificate authorities.
 //!
-//! Effects: runs curl with the operator's environment, which writes one file and shows its progress on the terminal.
+//! Effects: runs curl with the operator's environment, which shows its progress on the terminal; writes one file.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs;
-use std::io::{self, IsTerminal};
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::config::is_url;
 use crate::machine::programs::{Programs, find};
 
-use super::release::{MAX_BYTES, archive, checksum};
+use super::release::{MAX_BYTES, archive, check_gzip, checksum, sha512};
 
 pub(super) const NO_CURL: &str = "curl is not installed: install it, or give the archive to --kafka";
 /// A file with a checksum has 200 bytes, but an error page in its place is longer.
@@ -43,7 +43,7 @@ impl Download {
     /// What a value of `--kafka` asks to download; `None` for a file.
     pub(crate) fn of(given: &Path, mirrors: &[String], sha512: Option<&str>) -> Result<Option<Download>, String> {
         let text = given.to_str().unwrap_or_default();
-        let urls = if is_version(text) && !given.is_file() {
+        let urls = if is_version(text) {
             mirrors.iter().map(|it| format!("{}/{text}/kafka_2.13-{text}.tgz", it.trim_end_matches('/'))).collect()
         } else if text.contains("://") {
             vec![text.to_owned()]
@@ -59,16 +59,18 @@ impl Download {
         }
     }
 
-    /// Writes the archive to `file`, from the first URL that delivers it, and checks it.
+    /// Writes the archive to `file`, from the first URL that delivers it intact.
     pub(super) fn fetch(&self, file: &Path, programs: &mut dyn Programs) -> Result<(), String> {
         let mut errors = Vec::new();
         for url in &self.urls {
             let expected = self.sha512.clone().map_or_else(|| published_checksum(url, file), Ok);
             let shows_progress = io::stderr().is_terminal();
-            match expected.and_then(|expected| curl(url, file, MAX_BYTES, shows_progress).map(|()| expected)) {
-                Ok(expected) => {
-                    return self.check(file, &expected, programs).map_err(|why| format!("{url} is refused: {why}"));
-                }
+            let checked = expected.and_then(|expected| {
+                curl(url, file, MAX_BYTES, shows_progress)?;
+                self.check(file, &expected, programs).map_err(|why| format!("{url} is refused: {why}"))
+            });
+            match checked {
+                Ok(()) => return Ok(()),
                 Err(error) => errors.push(error),
             }
         }
@@ -80,10 +82,13 @@ impl Download {
     }
 
     fn check(&self, file: &Path, expected: &str, programs: &mut dyn Programs) -> Result<(), String> {
-        let found = archive(file, programs)?;
-        if found.sha512 != expected {
-            return Err(format!("its SHA-512 is {}, but should be {expected}: use another server", found.sha512));
+        check_gzip(file)?;
+        // tar reads only a file with the right checksum.
+        let sum = sha512(file, programs)?;
+        if sum != expected {
+            return Err(format!("its SHA-512 is {sum}, but should be {expected}"));
         }
+        let found = archive(file, programs)?;
         if found.version != self.version {
             return Err(format!("it contains Kafka {}, not {}", found.version, self.version));
         }
@@ -105,29 +110,33 @@ fn curl(url: &str, file: &Path, max_bytes: u64, shows_progress: bool) -> Result<
     curl.args(["--fail", "--globoff", "--netrc-optional", "--location", "--proto-redir", redirects]);
     // Apache's archive can take an hour, so only a stalled download ends.
     curl.args(["--connect-timeout", "30", "--speed-limit", "1000", "--speed-time", "60"]);
-    curl.args(["--max-filesize", &max_bytes.to_string(), "--write-out", "%{http_code}", "--url", url]);
+    curl.args(["--url", url]).stdin(Stdio::null());
     match shows_progress {
         true => curl.arg("--progress-bar").stderr(Stdio::inherit()),
-        false => curl.args(["--silent", "--show-error"]),
+        false => curl.args(["--silent", "--show-error"]).stderr(Stdio::piped()),
     };
-    let output = curl.arg("--output").arg(file).output().map_err(|error| format!("cannot start curl: {error}"))?;
-    let status = String::from_utf8_lossy(&output.stdout);
+    let mut child = curl.stdout(Stdio::piped()).spawn().map_err(|error| format!("cannot start curl: {error}"))?;
+    // Before curl 8.4, --max-filesize does not limit a reply of unknown length. curl exits when the pipe closes.
+    let copied =
+        child.stdout.take().map_or(Ok(0), |body| io::copy(&mut body.take(max_bytes), &mut File::create(file)?));
+    let output = child.wait_with_output().map_err(|error| format!("cannot wait for curl: {error}"))?;
+    if copied.map_err(|error| format!("cannot write {}: {error}", file.display()))? == max_bytes {
+        return Err(format!("{url}: the reply is longer than {} MiB", max_bytes >> 20));
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
     let cause = match output.status.code() {
         Some(0) => return Ok(()),
-        Some(22) if status == "404" && url.ends_with(".sha512") => {
+        Some(22) if said.contains("404") && url.ends_with(".sha512") => {
             "not found; check the version, or use --sha512 if the server has no checksums"
         }
-        Some(22) if status == "404" => "not found; check the version",
-        Some(22) => "the server or the proxy refuses the request",
+        Some(22) => "the server does not have it, or refuses the request",
         Some(5..=7 | 28) => "no connection; if this machine needs a proxy, check https_proxy, which sudo may remove",
         Some(18 | 52 | 56) => "the connection was closed too early",
-        Some(23) => "the file cannot be written; the disk may be full",
         Some(51 | 60 | 77) => {
             "the certificate is not trusted; add its authority to this machine, or set CURL_CA_BUNDLE"
         }
         _ => "the download failed",
     };
-    let said = String::from_utf8_lossy(&output.stderr);
     let said = said.lines().next().map_or_else(|| format!("curl: {}", output.status), str::to_owned);
     Err(format!("{url}: {cause} ({said})"))
 }

@@ -39,7 +39,7 @@ pub(super) const MAX_BYTES: u64 = 1 << 30;
 /// An archive that contains a release.
 pub(super) struct Archive {
     /// The SHA-512 of the whole file, in lower case.
-    pub sha512: String,
+    sha512: String,
     /// The version, such as `2.6.0`.
     pub version: String,
     /// Every regular file below the top directory, with its size in bytes.
@@ -447,7 +447,7 @@ pub(super) fn archive(path: &Path, programs: &mut dyn Programs) -> Result<Archiv
 }
 
 /// Names the usual mistakes, for which sha512sum and tar have no helpful message.
-fn check_gzip(path: &Path) -> Result<(), String> {
+pub(super) fn check_gzip(path: &Path) -> Result<(), String> {
     let help = "--kafka takes an archive, a URL, or a version such as 4.4.0";
     let unreadable = |error: io::Error| match error.kind() {
         ErrorKind::NotFound => format!("there is no such file; {help}"),
