@@ -14,7 +14,7 @@ kafka:
     kafka_node_config:
       cluster:
         # Give each cluster its own, before the first run: openssl rand -base64 16 | tr +/ AB | tr -d =
-        id: MkU3OEVBNTcwNTJENDM2Qg
+        id: <your id>
       controller:
         combined: true
         quorum: dynamic

@@ -95,7 +95,7 @@ case $* in
 *preview) grep -q retention "$2" && [ "$HOST" = k3 ] && echo 'it deletes orders' && exit 1; exit 0 ;;
 setup*) echo "$HOST $*" >>"$(dirname "$0")/calls"
   grep -q cluster "$(dirname "$0")/$HOST.toml" && state=already || state=left
-  echo '{"steps": [{"what": "[cluster] id in a", "words": "it is not set", "state": "'$state'"}]}' ;;
+  echo '{"steps": [{"what": "[cluster] id in a", "deeds": [], "words": "it is not set", "state": "'$state'"}]}' ;;
 *) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo "{\"changed\": true, \"steps\": [{}], \"irreversible\": [$LOSS]}" ;;
 esac
 "#;
@@ -190,7 +190,10 @@ fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
     let migrated = kafka_node::config::rewritten("k2.toml", &text(), "orders").expect("what setup writes");
     fs::write(&file, &migrated).expect("written");
     let (dir, failure) = run(dir, json!({}));
-    assert!(failure.contains("Add cluster: {id: 'orders'}") && text() == migrated, "{failure}");
+    assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
+
+    let (dir, failure) = run(dir, json!({ "cluster": { "id": "other" } }));
+    assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
 
     let (dir, failure) = run(dir, json!({ "cluster": { "id": "orders" } }));
     assert_eq!(failure, "");

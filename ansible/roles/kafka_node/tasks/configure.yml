@@ -22,14 +22,15 @@
   register: kafka_node_cluster
   changed_when: false
   check_mode: false
-  when: kafka_node_present.stat.exists and not kafka_node_config.cluster.id | default('')
+  when: kafka_node_present.stat.exists
 
 - name: Check that a KRaft cluster keeps its id
   ansible.builtin.assert:
-    that: not kafka_node_cluster.stdout | default('')
+    that: kafka_node_cluster.stdout | default('') in ['', kafka_node_config.cluster.id | default('') | string]
     fail_msg: >-
-      This cluster uses KRaft. Add cluster: {id: '{{ kafka_node_cluster.stdout | default('') }}'} to kafka_node_config.
+      This cluster uses KRaft. Set cluster: {id: '{{ kafka_node_cluster.stdout | default('') }}'} in kafka_node_config.
       After a migration, also remove ZooKeeper's roles and settings from the inventory, as ansible.md describes.
+      For a new cluster on these hosts, first remove their data and {{ kafka_node_file }}.
     quiet: true
 
 - name: Check that all hosts get the same configuration
@@ -82,9 +83,11 @@
 - name: Check that a new cluster with Kafka 4 has an id
   ansible.builtin.assert:
     that: missing | length == 0 or kafka_node_of_hosts | selectattr('kafka_node_runs') | list | length > 0
-    fail_msg: "Kafka 4 needs cluster.id in kafka_node_config: {{ missing | map(attribute='words') | join }}"
+    fail_msg: >-
+      Kafka 4 needs cluster.id in kafka_node_config: {{ missing | map(attribute='words') | join }}
+      {{ missing | map(attribute='deeds') | flatten | join }}
     quiet: true
   vars:
     missing: >-
-      {{ (kafka_node_setup.stdout | from_json).steps | selectattr('what', 'match', '.cluster. id') | selectattr('state', 'eq', 'left') | list }}
+      {{ (kafka_node_setup.stdout | from_json).steps | selectattr('what', 'match', '.cluster. id') | selectattr('state', 'ne', 'already') | list }}
   when: not ansible_check_mode and kafka_node_has_all_hosts | bool
