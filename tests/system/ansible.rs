@@ -182,7 +182,9 @@ fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
         let variables = json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_owner": owner, "kafka_node_staying": hosts });
         play_in(dir, "configure", &[], &["--limit=k2", "--extra-vars", &variables.to_string()])
     };
-    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), json!({}));
+    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), json!({ "cluster": { "id": "<your id>" } }));
+    assert!(failure.contains("Give the cluster its own id"), "{failure}");
+    let (dir, failure) = run(dir, json!({}));
     assert!(failure.contains("Kafka 4 needs cluster.id in kafka_node_config: it is not set"), "{failure}");
 
     let file = dir.path().join("k2.toml");

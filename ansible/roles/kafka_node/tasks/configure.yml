@@ -33,6 +33,12 @@
       For a new cluster on these hosts, first remove their data and {{ kafka_node_file }}.
     quiet: true
 
+- name: Check that the id is not that of the example
+  ansible.builtin.assert:
+    that: kafka_node_config.cluster.id | default('') != '<your id>'
+    fail_msg: "Give the cluster its own id in kafka_node_config: openssl rand -base64 16 | tr +/ AB | tr -d ="
+    quiet: true
+
 - name: Check that all hosts get the same configuration
   ansible.builtin.assert:
     that: kafka_node_of_hosts | map(attribute='kafka_node_digest') | unique | length == 1
