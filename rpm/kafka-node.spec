@@ -47,7 +47,7 @@ Requires(postun): systemd
 %description
 kafka-node runs ZooKeeper and Kafka of one node as one systemd unit: started in order and each when the other serves, watched,
 restarted, and stopped cleanly. It takes the place of two hand-written units, their start scripts and twenty commands a node.
-Name the nodes in /etc/kafka-node/kafka-node.toml, then: kafka-node setup --kafka FILE.tgz && systemctl enable --now kafka-node
+For a new cluster, begin with: kafka-node init HOST...
 
 %install
 cp -a %{tree_}/. %{buildroot}

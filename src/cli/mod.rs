@@ -132,7 +132,7 @@ Exit codes:
   1   Java or Kafka is missing or unsuitable; with --diff: a restart would change something
   69  with --diff: the running JVMs could not be compared")]
     Plan {
-        /// Print only what a restart would change in command lines, properties and variables, and what
+        /// Print only what a restart would change (options, properties, environment variables, Java, jars), and what
         /// Kafka accepts without a restart
         #[arg(long)]
         diff: bool,
