@@ -28,7 +28,7 @@
 Name: kafka-node
 Version: %{version_}
 Release: %{release_}.el7
-Summary: ZooKeeper and Kafka of one node, supervised in order under systemd
+Summary: Supervisor for Apache Kafka under systemd, with KRaft or ZooKeeper
 License: Apache-2.0
 Group: System Environment/Daemons
 URL: file:///usr/share/doc/kafka-node/README.md
@@ -45,8 +45,8 @@ Requires(preun): systemd
 Requires(postun): systemd
 
 %description
-kafka-node runs ZooKeeper and Kafka of one node as one systemd unit: started in order and each when the other serves, watched,
-restarted, and stopped cleanly. It takes the place of two hand-written units, their start scripts and twenty commands a node.
+kafka-node runs the Kafka broker of a machine, and its KRaft controller or ZooKeeper server, as one systemd service. It starts
+them in order, restarts what crashes or hangs, stops them cleanly, and delays a reboot until the cluster can do without the machine.
 For a new cluster, begin with: kafka-node init HOST...
 
 %install
@@ -57,12 +57,12 @@ cp -a %{tree_}/. %{buildroot}
 # in /etc/passwd or elsewhere, is left as it is, whatever its shell and groups.
 if ! getent passwd kafka >/dev/null; then
     systemd-sysusers --replace=/usr/lib/sysusers.d/kafka-node.conf - >/dev/null 2>&1 <<'END' || :
-u kafka - "ZooKeeper and Kafka, by kafka-node" /var/lib/kafka-node
+u kafka - "Kafka, by kafka-node" /var/lib/kafka-node
 END
 fi
 getent group kafka >/dev/null || groupadd -r kafka || exit 1
 if ! getent passwd kafka >/dev/null; then
-    useradd -r -M -g kafka -d /var/lib/kafka-node -s /sbin/nologin -c 'ZooKeeper and Kafka, by kafka-node' kafka || exit 1
+    useradd -r -M -g kafka -d /var/lib/kafka-node -s /sbin/nologin -c 'Kafka, by kafka-node' kafka || exit 1
 fi
 exit 0
 

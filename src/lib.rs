@@ -1,4 +1,4 @@
-//! kafka-node: one binary per node that runs ZooKeeper and Kafka under systemd.
+//! kafka-node: one binary per node that runs Kafka under systemd, with KRaft or ZooKeeper.
 //!
 //! This library exists only for `main` and for the tests. It is not published and has no stable interface. A module is
 //! `pub(crate)` unless one of them needs it, so that the compiler finds dead code.

@@ -57,7 +57,7 @@ use common::{fail, print, print_error};
 
 const DEFAULT_CONFIG: &str = "/etc/kafka-node/kafka-node.toml";
 
-/// Run ZooKeeper and Kafka on this node as one systemd service
+/// Run Kafka on this node as one systemd service, with KRaft or ZooKeeper
 #[derive(Debug, Parser)]
 #[command(
     name = "kafka-node",
@@ -237,7 +237,7 @@ Exit codes:
   0   done, or nothing to do
   1   refused or failed; show: there is no bundle, or a certificate is unusable")]
     Cert(cert::CertArgs),
-    /// Create the configuration from an existing Kafka and ZooKeeper
+    /// Create the configuration from an existing Kafka installation
     ///
     /// Reads the running JVMs and their properties files; for a stopped service, its systemd unit. Prints the
     /// configuration to stdout and a report to stderr, and writes only the --out file. The services keep their
@@ -248,7 +248,7 @@ Exit codes:
   1   a setting cannot be imported, or the --out file exists
   78  a file cannot be read or has unexpected content, or it is unclear what to import")]
     Import(import::ImportArgs),
-    /// Replace existing Kafka and ZooKeeper services, on the same data
+    /// Replace the services of an existing Kafka installation, on the same data
     ///
     /// Needs root, and the configuration from kafka-node import. Prints every step and asks for confirmation. When the
     /// node is safe to stop, it stops the old services, starts kafka-node, and waits until the node is in sync. If

@@ -189,10 +189,8 @@ impl HistoryQueue {
                 Err(error) => {
                     if failed_at.replace(Instant::now()).is_none() {
                         let path = state_dir.join(CURRENT);
-                        let text = format!(
-                            "the history {} cannot be written: {error}; ZooKeeper and Kafka are not affected",
-                            path.display()
-                        );
+                        let text =
+                            format!("the history {} cannot be written: {error}; Kafka is not affected", path.display());
                         log_problem(Priority::Warning, &text);
                     }
                 }

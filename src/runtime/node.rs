@@ -167,7 +167,7 @@ impl Node {
                 Priority::Warning,
                 None,
                 format!(
-                    "cannot remove the output pipes of exited JVMs below {}: {error}; ZooKeeper and Kafka are not affected",
+                    "cannot remove the output pipes of exited JVMs below {}: {error}; Kafka is not affected",
                     state_dir.display()
                 ),
             );

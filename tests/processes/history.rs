@@ -251,8 +251,7 @@ fn a_full_disk_is_said_once_and_what_waited_is_written_when_there_is_room() {
     assert_eq!(texts(&told(dir.path())), ["first", "second"]);
     let words = words();
     assert!(
-        words[0].contains("cannot be written: No space left")
-            && words[0].ends_with("; ZooKeeper and Kafka are not affected"),
+        words[0].contains("cannot be written: No space left") && words[0].ends_with("; Kafka is not affected"),
         "{words:?}"
     );
     assert_eq!(words[1..], ["the history can be written again"]);

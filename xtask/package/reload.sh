@@ -29,7 +29,7 @@ while [ $left -gt 0 ]; do
     left=$((left - 1))
 done
 cat >&2 <<END
-kafka-node: the supervisor (pid $pid) still runs the old program; ZooKeeper and Kafka keep running
+kafka-node: the supervisor (pid $pid) still runs the old program; the JVMs keep running
 kafka-node: "journalctl -u kafka-node" shows the reason; fix it, then run: systemctl reload kafka-node
 kafka-node: if it hangs, systemd's watchdog restarts it, and both JVMs keep running
 END
