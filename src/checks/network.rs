@@ -203,26 +203,28 @@ fn own_name(plan: &Plan, key: &str, host: &str, addresses: &Fact<Vec<IpAddr>>, f
     let mut on_loopback = addresses.iter().filter(|address| address.to_canonical().is_loopback());
     let Some(loopback) = on_loopback.clone().find(|address| address.is_ipv4()).or(on_loopback.next()) else { return };
     let literal = |host: &str| host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let set_key = format!("set the configuration key {key} to the address that other nodes use");
     if !literal(host) {
         let text = format!(
             "this node's host {host} (configuration key: {key}) resolves to {loopback} on this machine: other nodes cannot connect"
         );
-        let remedy = format!(
-            "run kafka-node setup as root, which corrects /etc/hosts; or set the configuration key {key} to the address that other nodes use"
-        );
+        let remedy = match is_localhost(host) {
+            true => set_key,
+            false => format!("run kafka-node setup as root, which corrects /etc/hosts; or {set_key}"),
+        };
         found.add(Warn, LOOPBACK_CODE, text, remedy);
     } else if !plan.config.nodes.iter().all(|node| literal(&node.address)) {
         // If the whole cluster uses the loopback interface, this is intended.
         let text = format!(
             "this node's host {host} (configuration key: {key}) is a loopback address: other nodes cannot connect"
         );
-        found.add(
-            Warn,
-            LOOPBACK_CODE,
-            text,
-            format!("set the configuration key {key} to the address that other nodes use"),
-        );
+        found.add(Warn, LOOPBACK_CODE, text, set_key);
     }
+}
+
+/// Whether this name must keep its loopback address in `/etc/hosts`.
+pub(crate) fn is_localhost(name: &str) -> bool {
+    name.starts_with("localhost") || name.starts_with("ip6-")
 }
 
 /// The finding about the ports of one other node.

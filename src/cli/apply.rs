@@ -23,6 +23,7 @@ use crate::membership::apply::succession::behind_job;
 use crate::membership::old_port;
 use crate::membership::placement::Job;
 use crate::model::{Role, parse_size, size};
+use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
 
 use super::Exit;
@@ -30,6 +31,9 @@ use super::common::{confirm, fail, failed, now, print, user_and_node, with_store
 use super::display::progress::{End, Screen, online};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
+
+const NOT_STARTED: &str = "apply changes a running cluster, but this node is stopped. To see what it would start: \
+                           kafka-node plan; to start it: systemctl start kafka-node";
 
 /// Arguments of `kafka-node apply`.
 #[derive(Clone, Debug, Args)]
@@ -128,6 +132,10 @@ fn throttle(text: &str) -> Result<u64, String> {
     bytes.ok_or_else(|| "expected bytes a second between 1k and 1t, e.g. 50m".to_owned())
 }
 
+fn is_stopped(config: &Config) -> bool {
+    matches!(ask::status(&config.paths.runtime_dir), Err(ControlError::NotRunning { .. }))
+}
+
 pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
     let (start, job) = match &args.verb {
         Some(ApplyVerb::ReplicationFactor { factor, topic, start, .. }) => {
@@ -145,7 +153,12 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
-                return begin(&command, args, start, job.clone()).await.unwrap_or_else(|error| failed(&error));
+                return begin(&command, args, start, job.clone()).await.unwrap_or_else(|error| match error {
+                    CommandError::Unavailable(text) if is_stopped(config) => {
+                        fail(Exit::Unavailable, &format!("{text}\n  help: {NOT_STARTED}"))
+                    }
+                    error => failed(&error),
+                });
             }
             Some(ApplyVerb::Preview) => return preview(config, store).await,
             Some(ApplyVerb::Status(args)) if args.watch => {

@@ -18,6 +18,8 @@ use super::status::StatusArgs;
 use super::watchdog::ignores_switch;
 use super::{Exit, SourceArgs, reload_running};
 
+const NO_CLUSTER_HELP: &str =
+    "\n  help: to start a node: systemctl start kafka-node; if it runs already: kafka-node why";
 const HAS_LEFT: &str = "has left: its [[node]] can be deleted";
 
 pub(super) fn show(mut config: Config, source: &SourceArgs, args: StatusArgs) -> Exit {
@@ -46,6 +48,9 @@ fn reading(config: &Config, args: StatusArgs) -> Reading {
             (false, _) => text(&status, Colours::of_stdout()),
         };
         errors.extend(status.view.unread.iter().map(|it| format!("{UNREAD}: {it}")));
+        if let Some(last) = errors.last_mut().filter(|_| status.is_unreachable()) {
+            last.push_str(NO_CLUSTER_HELP);
+        }
         obstacles = Some(status.obstacles());
         exit(&status)
     });
@@ -79,7 +84,7 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
     rows.extend(status.config.nodes.iter().map(|node| colours.row(row(status, node))));
     let mut text = table(&rows, "");
     let partitions: usize = status.view.topics.iter().map(|topic| topic.partitions.len()).sum();
-    text.push_str(&match partitions == 0 && !status.view.unread.is_empty() {
+    text.push_str(&match lacks_partitions(status) {
         true => "\npartitions: unknown\n".to_owned(),
         false => format!(
             "\npartitions: {partitions}, {} under-replicated, {} offline\n",
@@ -96,24 +101,24 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
     text.push_str(&match &status.lock {
         Ok(lock) if lock.holders.is_empty() => "maintenance lock: free\n".to_owned(),
         Ok(lock) => lock.holders.iter().map(|holder| format!("maintenance lock: {holder}\n")).collect(),
-        Err(error) => format!("maintenance lock: cannot be read: {error}\n"),
+        Err(error) => format!("maintenance lock: {}\n", unread(status, error)),
     });
     match &status.roll {
         Ok(Some(roll)) if !roll.is_over() => {
             text.push_str(&format!("rolling restart: {}\n", roll.labelled_lines(&status.now)));
         }
         Ok(_) => text.push_str("rolling restart: none\n"),
-        Err(error) => text.push_str(&format!("rolling restart: cannot be read: {error}\n")),
+        Err(error) => text.push_str(&format!("rolling restart: {}\n", unread(status, error))),
     }
     text.extend(watchdog(status).iter().map(|line| format!("watchdog: {line}\n")));
     match status.upgrade() {
         Ok(Some(lines)) => text.push_str(&format!("{}\n", lines.join("\n  "))),
         Ok(None) => {}
-        Err(error) => text.push_str(&format!("upgrade: cannot be read: {error}\n")),
+        Err(error) => text.push_str(&format!("upgrade: {}\n", unread(status, error))),
     }
     let roll = status.roll.as_ref().ok().and_then(Option::as_ref);
     text.extend(status.change(roll).map(|change| format!("{}\n", change.lines(roll, &status.now).join("\n  "))));
-    text.extend(status.apply.as_ref().err().map(|error| format!("apply: cannot be read: {error}\n")));
+    text.extend(status.apply.as_ref().err().map(|error| format!("apply: {}\n", unread(status, error))));
     let pending = status.config.nodes.iter().filter_map(|node| Some((node, status.presence(node)?.facts.pending()?)));
     text.extend(pending.map(|(node, what)| format!("pending: {} {what} (kafka-node apply)\n", node.name)));
     for (name, online) in status.config.nodes.iter().filter_map(|node| Some((&node.name, status.presence(node)?))) {
@@ -127,13 +132,25 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
     text
 }
 
+/// Whether there are no partitions only because they could not be read.
+fn lacks_partitions(status: &ClusterStatus<'_>) -> bool {
+    !status.view.unread.is_empty() && status.view.topics.iter().all(|topic| topic.partitions.is_empty())
+}
+
+/// Says that a document cannot be read. It leaves out a cause that the errors below the table explain.
+fn unread(status: &ClusterStatus<'_>, cause: impl ToString) -> String {
+    let cause = cause.to_string();
+    let is_explained = status.view.unread.iter().any(|error| status.is_unreachable() || error.contains(&cause));
+    if is_explained { "cannot be read".to_owned() } else { format!("cannot be read: {cause}") }
+}
+
 /// The switch of the cluster, the nodes that ignore it, and the switches of single nodes.
 fn watchdog(status: &ClusterStatus<'_>) -> Vec<String> {
     let online = || status.online_nodes.iter().flatten().flatten();
     let mut lines = match &status.watchdog {
         Ok(Some(off)) => [off.describe("")].into_iter().chain(online().filter_map(ignores_switch)).collect(),
         Ok(None) => Vec::new(),
-        Err(error) => vec![format!("cannot be read: {error}")],
+        Err(error) => vec![unread(status, error)],
     };
     lines.extend(online().filter_map(|it| Some(it.watchdog_off.as_ref()?.describe(it.node.as_str()))));
     if lines.is_empty() { vec!["on".to_owned()] } else { lines }
@@ -152,7 +169,8 @@ fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
         (true, Some(true)) => "registered".to_owned(),
     };
     let (leads, behind) = status.partitions_of(node);
-    let mut row = vec![node.name.to_string(), member, broker, leads.to_string(), behind.to_string()];
+    let count = |count: usize| if lacks_partitions(status) { "?".to_owned() } else { count.to_string() };
+    let mut row = vec![node.name.to_string(), member, broker, count(leads), count(behind)];
     row.extend(match (status.presence(node), &status.online_nodes) {
         (Some(online), _) => {
             let same = match is_same_configuration(&online.seen.config, &status.config.fingerprint) {

@@ -161,7 +161,7 @@ fn describe(found: &[Difference]) -> String {
     let groups = [
         (
             UpdateMode::Restart,
-            "apply these with a restart: kafka-node apply, or for this node only: systemctl restart kafka-node",
+            "apply these with a restart: kafka-node apply, or for this node only: kafka-node can-reboot && systemctl restart kafka-node",
         ),
         (
             UpdateMode::ClusterWide,

@@ -31,6 +31,9 @@ const HERE: &str = "this node";
 pub(super) struct WatchdogArgs {
     #[command(subcommand)]
     verb: Option<Verb>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -77,12 +80,15 @@ fn reason(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn watchdog(source: &SourceArgs, args: WatchdogArgs) -> Exit {
+    if args.json && !matches!(args.verb, None | Some(Verb::Status { .. })) {
+        return fail(Exit::Usage, "nothing was changed: --json is only for watchdog status");
+    }
     let node = match LocalNode::find(source) {
         Ok(node) => node,
         Err(exit) => return exit,
     };
     match args.verb.unwrap_or(Verb::Status { json: false }) {
-        Verb::Status { json } => status(&node, json),
+        Verb::Status { json } => status(&node, json || args.json),
         Verb::On { cluster: false } => switch_node(&node, &SwitchChange::NodeOn),
         Verb::On { cluster: true } => switch_cluster(source, &node, None),
         Verb::Off { cluster, duration, because } => {

@@ -9,6 +9,7 @@ use std::fs;
 use std::net::IpAddr;
 
 use crate::checks::firewall::other_nodes;
+use crate::checks::is_localhost;
 
 use super::step::Action;
 use super::{Machine, SetupStep, State};
@@ -71,10 +72,6 @@ fn entry<'a>(line: &'a str, name: &str) -> Option<(IpAddr, Vec<&'a str>)> {
 
 fn addresses(text: &str, name: &str) -> impl Iterator<Item = IpAddr> {
     text.lines().filter_map(move |line| Some(entry(line, name)?.0))
-}
-
-fn is_localhost(name: &str) -> bool {
-    name.starts_with("localhost") || name.starts_with("ip6-")
 }
 
 /// Gives `address` to `name` and its aliases in each line with a loopback address. The names of localhost keep theirs.

@@ -158,8 +158,13 @@ fn without_a_cluster_nothing_is_changed() {
     refused(&["roll", "abort"], 1, "nothing was changed: ");
     refused(&["stop"], 69, "kafka-node does not respond on ");
     refused(&["stop", "--cluster", "--because", "maintenance"], 69, "no node was stopped: ");
-    refused(&["status", "--cluster"], 69, "cannot read a part of the cluster's state: ");
     refused(&["plan", "--diff"], 69, "cannot compare the configuration with the running JVMs: ");
+}
+
+#[test]
+fn before_the_first_start_the_cause_is_printed_once_with_a_remedy() {
+    let dir = configured();
+    insta::assert_snapshot!(check(dir.path(), &[&["status", "--cluster"], &["apply", "--dry-run"]]));
 }
 
 #[test]

@@ -281,12 +281,29 @@ pub(super) fn tables<'f, 'a: 'f>(files: impl IntoIterator<Item = &'f File<'a>>) 
     }
     Tables::deserialize(Deserializer::from(Spanned::new(0..0, tables))).map_err(|error| {
         let text = error.to_string().replace("unknown field", "unknown key").replace("unknown variant", "found");
+        let after = last.zip(error.span()).and_then(|(file, span)| file.text.get(span.end..)).unwrap_or_default();
         let what = match text.trim_end().rsplit_once("\nin ") {
-            Some((message, key)) => format!("{key}: {message}"),
+            Some((message, key)) => {
+                format!("{key}: {message}{}", properties_hint(key, message, after).unwrap_or_default())
+            }
             None => text.trim_end().to_owned(),
         };
         last.map_or_else(|| ConfigError::new(&what), |file| file.refuse(error.span().unwrap_or_default(), &what))
     })
+}
+
+/// Says where a property belongs, if `message` is about an unknown key that looks like one. `after` is the text
+/// that follows the key: of `num.partitions` without quotes, only `num` is the key.
+fn properties_hint(table: &str, message: &str, after: &str) -> Option<String> {
+    let key = message.strip_prefix("unknown key `")?.split('`').next()?;
+    let has_dot = key.contains('.') || after.starts_with('.');
+    let table = table.trim_matches('`');
+    let program = match table {
+        "kafka" | "controller" if has_dot => "Kafka",
+        "zookeeper" if has_dot || key.contains(char::is_uppercase) => "ZooKeeper",
+        _ => return None,
+    };
+    Some(format!("; {program}'s own settings belong under [{table}.properties]"))
 }
 
 /// Overrides `under` key by key; a list is replaced as a whole.

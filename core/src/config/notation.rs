@@ -226,15 +226,13 @@ pub(super) fn span<'de, const LEAST: u64, const MOST: u64, D: Deserializer<'de>>
     from: D,
 ) -> Result<Duration, D::Error> {
     let (least, most) = (Span(Duration::from_millis(LEAST)), Span(Duration::from_millis(MOST)));
-    read(
-        from,
-        &format!("a duration between {least:.1} and {most:.1}, such as \"500ms\", \"2s\", \"5m\" or \"1h\""),
-        |value| {
-            // Without a unit it would be unclear whether seconds or Kafka's milliseconds are meant.
-            let span = systemd_span(value.as_str().filter(|text| text.ends_with(char::is_alphabetic))?)?;
-            (least.0..=most.0).contains(&span).then_some(span)
-        },
-    )
+    let parse = |text: &str| systemd_span(text).filter(|span| (least.0..=most.0).contains(span));
+    let examples = ["500ms", "2s", "5m", "1h"].into_iter().filter(|text| parse(text).is_some());
+    let examples = examples.take(2).collect::<Vec<_>>().join("\" or \"");
+    read(from, &format!("a duration between {least:.1} and {most:.1}, such as \"{examples}\""), |value| {
+        // Without a unit it would be unclear whether seconds or Kafka's milliseconds are meant.
+        parse(value.as_str().filter(|text| text.ends_with(char::is_alphabetic))?)
+    })
 }
 
 /// The options are validated after all files are merged, because a later list replaces an earlier one.

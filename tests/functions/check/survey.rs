@@ -139,6 +139,7 @@ pub const CASES: &[(&str, Change)] = &[
     ("one-disk", |_, s| mount(s, 0).device = "8:2".into()),
     ("own-name-loopback", |_, s| s.names = vec![name("address", "kafkanode1", "127.0.1.1")]),
     ("own-name-loopback", |_, s| s.names.push(name("advertised", "127.0.0.1", "127.0.0.1"))),
+    ("own-name-loopback", |_, s| s.names.push(name("advertised", "localhost", "127.0.0.1"))),
     ("own-name-unresolved", |_, s| {
         let addresses = Err("Name or service not known".into());
         s.names.push(("advertised", "k1.example.org".into(), addresses));

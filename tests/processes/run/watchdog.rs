@@ -121,5 +121,7 @@ fn invalid_arguments_switch_nothing() {
     ] {
         check(&node, &[&["watchdog", "off"], args].concat(), 2, "error: ");
     }
+    check(&node, &["watchdog", "--json", "off", "--because", "peak"], 2, "--json is only for watchdog status");
+    check(&node, &["watchdog", "--json"], 0, "\"off\": null");
     check(&node, &["watchdog"], 0, "watchdog: on");
 }
