@@ -7,12 +7,13 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::cluster::documents::identity::wall_clock;
+use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::config::Config;
 use crate::machine::clock::rfc3339_millis;
 use crate::model::{Intervention, OffScope, Priority, SharedState, SwitchChange, Switches, WatchdogOff};
@@ -39,6 +40,9 @@ pub(super) struct WatchdogState {
     /// The read of the shared documents that began last, unless a command has changed the switch of the cluster since:
     /// then its result is outdated.
     current_read: Option<u64>,
+    /// The switch that a command is removing from the cluster, and since when. The command tells this node before and
+    /// after its write, and a read in between still finds the switch.
+    in_removal: Option<(WatchdogOff, Instant)>,
 }
 
 impl WatchdogState {
@@ -65,6 +69,7 @@ impl WatchdogState {
             interventions,
             announced: None,
             current_read: None,
+            in_removal: None,
         }
     }
 
@@ -103,6 +108,8 @@ impl WatchdogState {
     ) {
         if matches!(change, SwitchChange::ClusterOff(_) | SwitchChange::ClusterOn) {
             self.current_read = None;
+            let known = self.switches.all_off().into_iter().find(|off| off.scope == OffScope::Cluster);
+            self.in_removal = known.filter(|_| change == SwitchChange::ClusterOn).map(|off| (off, Instant::now()));
         }
         self.switches.apply(change);
         self.save();
@@ -123,8 +130,11 @@ impl WatchdogState {
 
     /// Follows the switch of the cluster, as the read `ask` has found it.
     pub(super) fn follow(&mut self, ask: u64, shared: &SharedState) {
-        if self.current_read == Some(ask) {
-            self.switches.follow_cluster(shared.watchdog_off.as_deref().cloned(), &wall_clock());
+        let read = shared.watchdog_off.as_deref();
+        let is_in_removal =
+            self.in_removal.as_ref().is_some_and(|(off, since)| read == Some(off) && since.elapsed() < REQUEST_TIMEOUT);
+        if self.current_read == Some(ask) && !is_in_removal {
+            self.switches.follow_cluster(read.cloned(), &wall_clock());
         }
     }
 

@@ -33,6 +33,12 @@ fn a_cluster_is_awaited_and_watched_and_its_reboot_needs_a_confirmation() {
         bed.status(1)["services"]["kafka"]["pid"]
     );
 
+    // Each switch for the cluster is one event, although the command tells this node twice.
+    assert!(say(&bed, 1, &["watchdog", "off", "--cluster", "--because", "peak"]).0);
+    assert!(say(&bed, 1, &["watchdog", "on", "--cluster"]).0);
+    let events = bed.status(1)["events"].to_string();
+    assert_eq!(["watchdog is off", "watchdog is on"].map(|text| events.matches(text).count()), [1, 1], "{events}");
+
     let mut watch = bed.command(1);
     let mut watch =
         watch.args(["status", "--cluster", "--watch", "--json"]).stdout(Stdio::piped()).spawn().expect("it runs");
