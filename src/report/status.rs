@@ -386,7 +386,7 @@ mod tests {
             r#""detail":"SIGKILL that kafka-node did not send","remedy":"look for the kernel's OOM killer (journalctl -k), or find out who sent the signal"}}},"#,
             r#""waiting_for":[{"service":"kafka","code":"broker-starting","text":"the broker is starting","since":"2026-01-01T00:00:11Z"}],"#,
             r#""events":[{"at":"2026-01-01T00:00:10.500Z","severity":"warning","service":"zookeeper","#,
-            r#""text":"zookeeper lost its quorum because other nodes are down or unreachable; kafka-node does not restart it"}],"#,
+            r#""text":"zookeeper lost its quorum and waits for the election of a leader; kafka-node does not restart it"}],"#,
             r#""history":[{"at":"2026-01-01T00:00:08.000Z","kind":"kill","text":"SIGKILL"}],"#,
             r#""figures":{"at":"","processes":[],"disks":[],"partitions":null,"peers":[],"log":{"said":0,"folded":0,"dropped":0},"#,
             r#""happened":[],"answers":[],"gate":null,"troubles":[]},"troubles":[],"#,

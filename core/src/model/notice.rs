@@ -137,7 +137,7 @@ pub enum Notice {
     #[error("{member} is ready as {role} ({:.1} after its start)", Span(*.after))]
     MemberReady { member: Role, role: QuorumRole, after: Duration },
     /// A restart would not help.
-    #[error("{member} lost its quorum because other nodes are down or unreachable; kafka-node does not restart it")]
+    #[error("{member} lost its quorum and waits for the election of a leader; kafka-node does not restart it")]
     QuorumLost { member: Role },
     #[error("kafka is ready ({:.1} after its start)", Span(*.after))]
     BrokerReady { after: Duration },
