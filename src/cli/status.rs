@@ -14,11 +14,11 @@ use crate::inspection::Obstacle;
 use crate::inspection::node::{CLOCK_CODE, clocks};
 use crate::machine::clock::from_rfc3339;
 use crate::model::ChangeSeen;
-use crate::model::{BrokerReadiness, Role, Span, systemd_span};
+use crate::model::{Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
-use crate::report::status::{EventReport, KafkaReport, StatusReport, WaitingReport};
+use crate::report::status::{EventReport, StatusReport, WaitingReport};
 
 use super::common::{Row, table};
 use super::display::colour::Colours;
@@ -110,11 +110,9 @@ fn read(runtime_dir: &Path, render: &dyn Fn(&StatusReport) -> String) -> Reading
     }
 }
 
-/// Why the node is not healthy; empty if it is. Unlike `ready`, this does not depend on `[readiness] level`.
+/// Why the node is not healthy; empty if it is.
 fn obstacles(report: &StatusReport) -> Vec<Obstacle> {
-    let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
-    let has_fault = report.waiting_for.iter().any(|it| ["disk-stalled", "quorum-separate"].contains(&it.code.as_str()));
-    if report.node.ready && report.services.kafka.as_ref().is_none_or(is_in_sync) && !has_fault {
+    if report.is_healthy() {
         return Vec::new();
     }
     let reasons = report.waiting_for.iter().map(|WaitingReport { service, code, text, .. }| {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::logs::Trouble;
-use crate::model::{Moment, Notice, Priority, Role};
+use crate::model::{BrokerReadiness, Moment, Notice, Priority, Role};
 use crate::supervisor::{NodeView, ServiceView};
 
 use super::figures::Figures;
@@ -198,6 +198,14 @@ pub struct EventReport {
 }
 
 impl StatusReport {
+    /// Unlike `ready`, this does not depend on `[readiness] level`.
+    pub(crate) fn is_healthy(&self) -> bool {
+        let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
+        let has_fault =
+            self.waiting_for.iter().any(|it| ["disk-stalled", "quorum-separate"].contains(&it.code.as_str()));
+        self.node.ready && self.services.kafka.as_ref().is_none_or(is_in_sync) && !has_fault
+    }
+
     /// Creates the report from `view`. `identity` names the node, `time_of` converts moments to dates and times, and
     /// `waits` says since when each service waits for each reason.
     pub(crate) fn new(
@@ -319,7 +327,7 @@ mod tests {
 
     use super::*;
     use crate::machine::clock::counted_back;
-    use crate::model::{BrokerReadiness, ExitCause, NodeState, QuorumRole, RunId, ServiceState, WaitReason};
+    use crate::model::{ExitCause, NodeState, QuorumRole, RunId, ServiceState, WaitReason};
     use crate::supervisor::Waiting;
 
     #[test]

@@ -192,8 +192,10 @@ impl Timeline {
     }
 
     pub fn svg_with_title(&self, title: &str) -> String {
-        const ROW: usize = 30;
-        let height = ROW * (self.bars.len() + 1) + 8;
+        const ROW: usize = 38;
+        const TITLE: usize = 26;
+        let axis = TITLE + ROW * self.bars.len();
+        let height = axis + 26;
         let mut svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"100%\" height=\"{height}\" font-family=\"system-ui, sans-serif\" \
              font-size=\"13\" role=\"img\">\n<style>text {{ fill: #222 }} .axis {{ fill: #ccc }} .down {{ fill: #c9302c }} \
@@ -203,7 +205,7 @@ impl Timeline {
         );
         let share = |millis: u64| millis as f64 * 100.0 / self.length.max(1) as f64;
         for (place, Bar { who, what, from, to, stage }) in self.bars.iter().enumerate() {
-            let top = ROW * (place + 1);
+            let top = TITLE + ROW * place;
             let lasted = if to > from { format!(", {}", seconds(to - from)) } else { String::new() };
             let class = match stage {
                 Stage::Down => "down",
@@ -220,6 +222,16 @@ impl Timeline {
                 share(*from).min(99.5),
                 top + 21,
                 share(to - from).max(0.5)
+            );
+        }
+        let _ = writeln!(svg, "<rect class=\"axis\" y=\"{axis}\" width=\"100%\" height=\"2\"/>");
+        for (percent, anchor, shift) in [(0, "start", 0), (50, "middle", -1), (100, "end", -2)] {
+            let _ = writeln!(
+                svg,
+                "<rect class=\"axis\" x=\"{percent}%\" y=\"{axis}\" width=\"2\" height=\"7\" transform=\"translate({shift})\"/>\
+                 <text x=\"{percent}%\" y=\"{}\" text-anchor=\"{anchor}\">{}</text>",
+                axis + 21,
+                seconds(self.length.saturating_mul(percent) / 100)
             );
         }
         svg + "</svg>\n"

@@ -17,8 +17,10 @@ use super::{ago, capital, progress};
 
 /// A disk is marked if less than this percentage is free.
 const LOW_DISK: u8 = 10;
-const DISK_HEAD: &str = "Disk free";
-/// The headline names the nodes that are not ready if their names fit into this many bytes.
+const DISK_HEAD: &str = "Disk used";
+/// What `status --cluster` prints before a restart or reload that a node needs.
+const PENDING: &str = "pending";
+/// The headline names the nodes that are not healthy if their names fit into this many bytes.
 const NAMES_LIMIT: usize = 40;
 /// Codes of the safety check that the page shows elsewhere: in the row of the node, with the number of partitions, or
 /// with the lock.
@@ -67,7 +69,7 @@ struct Row {
     level: Level,
     state: String,
     lasting: Option<String>,
-    /// The node is not ready because of its step in a rolling restart.
+    /// The node is not healthy because of its step in a rolling restart.
     is_restarting: bool,
     reasons: Vec<SafetyMessage>,
 }
@@ -97,16 +99,16 @@ impl<'a> Overview<'a> {
                 self.rows.iter().filter(|row| row.level != Level::Good && (row.level == Level::Unknown) == unknown);
             rows.filter(|row| !row.is_restarting).map(|row| row.node.name.as_str()).collect::<Vec<_>>()
         };
-        let (all, not_ready, unknown) = (self.rows.len(), named(false), named(true));
+        let (all, unhealthy, unknown) = (self.rows.len(), named(false), named(true));
         let is = |names: &[&str]| if names.len() == 1 { "is" } else { "are" };
         let mut parts = Vec::new();
         if count.offline > 0 {
             parts.push(partitions(count.offline, "offline"));
         }
-        if !not_ready.is_empty() {
-            let names = Some(not_ready.join(", ")).filter(|names| names.len() <= NAMES_LIMIT);
+        if !unhealthy.is_empty() {
+            let names = Some(unhealthy.join(", ")).filter(|names| names.len() <= NAMES_LIMIT);
             let names = names.map_or_else(String::new, |names| format!(": {names}"));
-            parts.push(format!("{} of {all} nodes {} not ready{names}", not_ready.len(), is(&not_ready)));
+            parts.push(format!("{} of {all} nodes {} not healthy{names}", unhealthy.len(), is(&unhealthy)));
         }
         let restarting = self.rows.iter().filter(|row| row.is_restarting);
         parts.extend(restarting.map(|row| format!("node {} is restarting", row.node.name)));
@@ -124,8 +126,8 @@ impl<'a> Overview<'a> {
         };
         match (parts.is_empty(), all) {
             (false, _) => (level, capital(&parts.join("; "))),
-            (true, 1) => (level, format!("{} is ready", self.local.node.name)),
-            (true, _) => (level, format!("All {all} nodes are ready")),
+            (true, 1) => (level, format!("{} is healthy", self.local.node.name)),
+            (true, _) => (level, format!("All {all} nodes are healthy")),
         }
     }
 
@@ -153,6 +155,15 @@ impl<'a> Overview<'a> {
         let is_shown = |code: &str| SHOWN_ELSEWHERE.contains(&code) || (is_planned && code == "brokers-missing");
         for problem in self.cluster.problems.iter().filter(|it| !is_shown(&it.code)) {
             html.reason(&problem.code, &problem.text);
+        }
+        let pending = self.rows.iter().filter(|row| row.node.facts.pending().is_some()).count();
+        // Work in progress restarts the nodes itself.
+        if pending > 0 && self.cluster.progress.is_empty() {
+            let all = self.rows.len();
+            html.reason(
+                PENDING,
+                format!("changes are not in effect on {pending} of {all} nodes; run kafka-node apply"),
+            );
         }
         if let Err(reason) = &self.read {
             html.reason(&reason.code, format!("the state of the other nodes is unknown: {}", reason.text));
@@ -224,7 +235,7 @@ impl<'a> Overview<'a> {
             html.tag("<span class=\"").tag(if level == Level::Good { "" } else { level.class() });
             html.tag("\">").text(text).tag("</span>");
             if let Some(free) = free_percent(node).filter(|_| *head == DISK_HEAD) {
-                html.meter(level.class(), free.into());
+                html.meter(level.class(), used(free).into());
             }
         }
         html.tag("</td></tr>\n");
@@ -307,20 +318,23 @@ impl Row {
         // presence at all, the read has failed.
         let is_read = cluster.nodes.iter().any(|it| it.presence.is_some());
         let (level, state, lasting) = match (&node.report, &node.presence) {
+            (Some(report), presence) if report.node.state == "ready" => {
+                let (level, state) =
+                    if report.is_healthy() { (Level::Good, "healthy") } else { (Level::Bad, "not healthy") };
+                // The report only says since when the node is ready.
+                let presence = presence.as_ref().filter(|it| it.healthy == report.is_healthy());
+                (level, state.to_owned(), presence.map(|it| Span(Duration::from_secs(it.for_seconds)).to_string()))
+            }
             (Some(report), _) => {
-                let level = match (report.node.ready, report.node.state.as_str()) {
-                    (true, "ready") => Level::Good,
-                    (_, "degraded") => Level::Bad,
-                    _ => Level::Busy,
-                };
+                let level = if report.node.state == "degraded" { Level::Bad } else { Level::Busy };
                 (level, report.node.state.clone(), Some(ago(&report.node.since, &report.figures.at)))
             }
             (None, Some(presence)) => {
                 let lasting = Span(Duration::from_secs(presence.for_seconds)).to_string();
                 let (level, state) = match (presence.healthy, presence.status.as_str()) {
-                    (true, _) => (Level::Good, "ready"),
+                    (true, _) => (Level::Good, "healthy"),
                     (false, Presence::STOPPING) => (Level::Busy, "stopping"),
-                    (false, _) => (Level::Bad, "not ready"),
+                    (false, _) => (Level::Bad, "not healthy"),
                 };
                 (level, state.to_owned(), Some(lasting))
             }
@@ -332,12 +346,13 @@ impl Row {
         let has_begun = |step: &Step| step.node == node.name && matches!(step.state, StepState::Began { .. });
         let is_restarting = level >= Level::Busy && steps.any(has_begun);
         let level = if is_restarting { Level::Busy } else { level };
-        let reasons = reasons(&node, local, is_read);
+        let mut reasons = reasons(&node, local, is_read);
+        reasons.extend(node.facts.pending().map(|text| SafetyMessage { code: PENDING.to_owned(), text }));
         Row { node, level, state, lasting, is_restarting, reasons }
     }
 }
 
-/// Why a node is not ready, as far as it is known.
+/// Why a node is not healthy, as far as it is known.
 fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<SafetyMessage> {
     let message = |code: &str, text: String| SafetyMessage { code: code.to_owned(), text };
     match (&node.report, &node.presence) {
@@ -389,10 +404,14 @@ fn free_percent(node: &NodeSeen) -> Option<u8> {
     disks.map(DiskFigures::free_percent).min().or(node.facts.disk_free_percent)
 }
 
+fn used(free_percent: u8) -> u8 {
+    100_u8.saturating_sub(free_percent)
+}
+
 fn disk(node: &NodeSeen) -> (Level, String) {
     match free_percent(node) {
-        Some(free) if free < LOW_DISK => (Level::Bad, format!("{free} %, low")),
-        Some(free) => (Level::Good, format!("{free} %")),
+        Some(free) if free < LOW_DISK => (Level::Bad, format!("{} %, nearly full", used(free))),
+        Some(free) => (Level::Good, format!("{} %", used(free))),
         None => (Level::Unknown, "unknown".to_owned()),
     }
 }

@@ -83,9 +83,9 @@ fn a_healthy_cluster_fits_into_one_line() {
     check(
         Some(Ok(cluster())),
         &[
-            "✓ All 3 nodes are ready",
-            "✓ ready for 1h 0m",
-            " | leader | registered, controller | 0 | 42 % | 2.6.0 | 0.2.0",
+            "✓ All 3 nodes are healthy",
+            "✓ healthy for 1h 0m",
+            " | leader | registered, controller | 0 | 58 % | 2.6.0 | 0.2.0",
             "Partitions | 12, all in sync",
             "Maintenance lock | free",
             "Rolling restart | none",
@@ -101,7 +101,34 @@ fn without_http_a_node_shows_the_release_and_the_disk_space_that_it_has_publishe
     let node = &mut seen["nodes"][1];
     (node["kafka_release"], node["disk_free_percent"]) = (json!("3.9.1"), json!(7));
     node["presence"]["version"] = json!("0.3.0");
-    check(Some(Ok(seen)), &[" | 0 | 7 %, low | 3.9.1 | 0.3.0", " | 0 | unknown | unknown | 0.2.0"]);
+    check(Some(Ok(seen)), &[" | 0 | 93 %, nearly full | 3.9.1 | 0.3.0", " | 0 | unknown | unknown | 0.2.0"]);
+}
+
+#[test]
+fn the_bar_of_a_disk_shows_what_is_used() {
+    let page = page(report("kafkanode1"), None);
+    assert!(page.contains("58 %</span><span class=\"meter good\"><span style=\"width:58%\">"), "{page}");
+}
+
+#[test]
+fn pending_restarts_and_reloads_are_shown() {
+    let mut seen = cluster();
+    (seen["nodes"][0]["needs_restart"], seen["nodes"][2]["needs_reload"]) = (json!(["kafka"]), json!(true));
+    check(
+        Some(Ok(seen)),
+        &[
+            "All 3 nodes are healthy\npending: changes are not in effect on 2 of 3 nodes; run kafka-node apply",
+            "pending: needs a restart of kafka | follower",
+            "pending: needs a reload | leader",
+        ],
+    );
+}
+
+#[test]
+fn a_ready_node_that_is_not_in_sync_is_not_healthy() {
+    let mut seen = cluster();
+    seen["nodes"][1]["report"]["services"]["kafka"]["readiness"] = json!("serving");
+    check(Some(Ok(seen)), &["✕ 1 of 3 nodes is not healthy: kafkanode2", "✕ not healthy | follower"]);
 }
 
 #[test]
@@ -116,7 +143,7 @@ fn a_node_that_is_down_is_named_first() {
     check(
         Some(Ok(seen)),
         &[
-            "✕ 1 of 3 nodes is not ready: kafkanode3; 12 partitions are under-replicated",
+            "✕ 1 of 3 nodes is not healthy: kafkanode3; 12 partitions are under-replicated",
             "brokers-missing: brokers that are not registered: kafkanode3",
             "✕ no response",
             "nodes-absent: the machine does not respond",
@@ -142,11 +169,11 @@ fn a_node_says_why_it_is_not_ready() {
     check(
         Some(Ok(seen)),
         &[
-            "✕ 2 of 3 nodes are not ready: kafkanode2, kafkanode3",
+            "✕ 2 of 3 nodes are not healthy: kafkanode2, kafkanode3",
             "✕ degraded for 1h 0m",
             "broker-recovering: the broker is recovering logs",
-            " | 4 %, low",
-            "✕ not ready for 1m 10s",
+            " | 96 %, nearly full",
+            "✕ not healthy for 1m 10s",
             "node-unwell: zookeeper leader, kafka started",
             " | 0.1.0",
         ],
@@ -218,7 +245,7 @@ fn what_could_not_be_read_is_unknown() {
         &[
             "? The state of 2 of 3 nodes is unknown",
             "view-unread: no broker responds",
-            "✓ ready",
+            "✓ healthy",
             "? unknown",
             "Partitions | unknown",
             "Maintenance lock | unknown",
@@ -234,7 +261,7 @@ fn before_the_first_read_and_after_a_failed_one_this_node_is_known() {
         &[
             "? The state of 2 of 3 nodes is unknown",
             "view-unread: the state of the other nodes is unknown: kafka-node is reading it now",
-            "✓ ready",
+            "✓ healthy",
         ],
     );
     check(
