@@ -5,6 +5,7 @@ pub mod archives;
 mod bed;
 mod certificates;
 mod claims;
+mod exporter;
 mod kraft;
 mod long;
 #[path = "../support/terminal.rs"]

@@ -117,6 +117,11 @@ pub fn test_tools(task: &Task) -> Result<PathBuf> {
     jars(task, "kafka-tools", KAFKA)
 }
 
+/// The directory with the Java agent of Prometheus's JMX exporter, in the release that the manual names.
+pub fn jmx_exporter(task: &Task) -> Result<PathBuf> {
+    Ok(jars(task, "jmx-exporter", "1.0.1")?.join("libs"))
+}
+
 /// The slf4j binding of each major version of Kafka: 2 uses log4j 1.2, 3 uses its replacement reload4j, 4 uses log4j 2.
 fn binding(release: &str) -> [&'static str; 3] {
     match release.split_once('.').map(|(major, _)| major) {

@@ -157,7 +157,7 @@ struct Suite<'a> {
 }
 
 /// The environment variables that tell the tests where the downloads are.
-type Variables = [(&'static str, PathBuf); 9];
+type Variables = [(&'static str, PathBuf); 10];
 
 impl Suite<'_> {
     fn perform(&mut self, step: Step) -> Result<String> {
@@ -291,6 +291,7 @@ fn fetch_all(task: &Task) -> Result<Variables> {
         ("KAFKA_NODE_TEST_JAVA_11", fetch::java(task, 11)?),
         ("KAFKA_NODE_TEST_JAVA_17", fetch::java(task, 17)?),
         ("KAFKA_NODE_TEST_PROMTOOL", fetch::prometheus(task, "promtool")?),
+        ("KAFKA_NODE_TEST_JMX_EXPORTER", fetch::jmx_exporter(task)?),
     ])
 }
 
