@@ -33,11 +33,15 @@ fn a_cluster_is_awaited_and_watched_and_its_reboot_needs_a_confirmation() {
         bed.status(1)["services"]["kafka"]["pid"]
     );
 
-    // Each switch for the cluster is one event, although the command tells this node twice.
+    // A read during the second command must not switch the watchdog off again.
     assert!(say(&bed, 1, &["watchdog", "off", "--cluster", "--because", "peak"]).0);
     assert!(say(&bed, 1, &["watchdog", "on", "--cluster"]).0);
     let events = bed.status(1)["events"].to_string();
-    assert_eq!(["watchdog is off", "watchdog is on"].map(|text| events.matches(text).count()), [1, 1], "{events}");
+    assert_eq!(
+        ["off in the whole cluster", "watchdog is on"].map(|text| events.matches(text).count()),
+        [1, 1],
+        "{events}"
+    );
 
     let mut watch = bed.command(1);
     let mut watch =

@@ -16,7 +16,7 @@ pub(super) mod token;
 use std::mem::{discriminant, take};
 use std::time::Duration;
 
-use crate::model::{Intervention, Moment, Notice, OffScope, Remedy, Restraint, Role, WaitReason, WatchdogOff};
+use crate::model::{Intervention, Moment, Notice, Remedy, Restraint, Role, WaitReason, WatchdogOff};
 
 use super::event::{Action, WatchdogView};
 use super::policy::Policy;
@@ -38,9 +38,7 @@ impl Watchdog {
     }
 
     pub(super) fn switch(&mut self, off: Option<WatchdogOff>, out: &mut Context) {
-        // A switch for the cluster applies to the node of the command first. That is one event.
-        let widened = self.off.clone().map(|known| WatchdogOff { scope: OffScope::Cluster, ..known });
-        if off != self.off && off != widened {
+        if off != self.off {
             out.say(off.clone().map_or(Notice::WatchdogOn, |off| Notice::WatchdogOff { off }));
         }
         self.off = off;
