@@ -76,7 +76,8 @@ const HEAD: &str = "\
 # Configuration
 
 The configuration is the same on every node: `/etc/kafka-node/kafka-node.toml`, then `conf.d/*.toml` in the order of
-their names. A later file overrides single keys and properties, but whole lists, including that of the `[[node]]`s.
+their names. A later file overrides only the keys and properties that it sets. Lists are not merged: a later
+`log_dirs` replaces the earlier one, and a file with a `[[node]]` replaces all earlier nodes.
 
 To change a key, edit the file and copy it to every node. `kafka-node apply` then reloads kafka-node's own settings,
 except `state_dir`, and restarts the JVMs whose settings differ. `kafka-node plan --diff` shows those first.

@@ -212,7 +212,7 @@ fn draw(kinds: &[Kind]) -> String {
     let mut rows = String::new();
     let mut y = 8;
     for (what, unit) in [("exec to serving", "s"), ("CPU to serving", "CPU-s")] {
-        let sides = ["kafka-node", "stock"].map(|side| (side, format!("{what}, {side}")));
+        let sides = [("kafka-node", format!("{what}, kafka-node")), ("plain", format!("{what}, stock"))];
         let greatest = kinds.iter().flat_map(|kind| sides.iter().map(|(_, name)| of(kind, name).2)).fold(0.0, f64::max);
         y += 16;
         rows.push_str(&format!("<text x=\"0\" y=\"{y}\" font-weight=\"bold\">{what}, {unit}</text>\n"));
@@ -242,7 +242,7 @@ fn draw(kinds: &[Kind]) -> String {
     }
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"100%\" height=\"{y}\" font-family=\"system-ui, sans-serif\" font-size=\"13\" role=\"img\">\n\
-         <style>text {{ fill: #222 }} .kafka-node {{ fill: #3c9a5f }} .stock {{ fill: #aaa }} .range {{ fill: #555 }} \
-         @media (prefers-color-scheme: dark) {{ text {{ fill: #ddd }} .stock {{ fill: #777 }} .range {{ fill: #ccc }} }}</style>\n{rows}</svg>\n"
+         <style>text {{ fill: #222 }} .kafka-node {{ fill: #3c9a5f }} .plain {{ fill: #aaa }} .range {{ fill: #555 }} \
+         @media (prefers-color-scheme: dark) {{ text {{ fill: #ddd }} .plain {{ fill: #777 }} .range {{ fill: #ccc }} }}</style>\n{rows}</svg>\n"
     )
 }
