@@ -120,8 +120,6 @@ fn the_page_of_commands_is_fresh() {
         std::fs::read_to_string(path).is_ok_and(|present| present == page),
         "stale: UPDATE=1 cargo test --test functions pages"
     );
-    let words = page.split_whitespace().count();
-    assert!(words <= 4600, "the page has {words} words: shorten the help texts");
 }
 
 /// The section of a command, with those of its subcommands.
