@@ -344,7 +344,7 @@ mod tests {
         assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
         assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs --combined"));
         for (package, settings, missing) in
-            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 6), (rpm, kraft, 16), (rpm, combined, 16)]
+            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 5), (rpm, kraft, 16), (rpm, combined, 16)]
         {
             assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
         }
