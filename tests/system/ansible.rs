@@ -90,7 +90,7 @@ fn java_and_the_source_of_kafka_follow_from_the_release() {
 /// A fake of both kafka-node and systemctl. It notes each command that matters with its host.
 const FAKE: &str = r#"#!/bin/sh
 case $* in
-*show*) printf 'LoadState=loaded\nActiveState=%s\nMainPID=1\n' "$STATE" ;;
+*show*) printf 'LoadState=loaded\nActiveState=%s\nMainPID=%s\n' "$STATE" "$(echo "$STATE" | grep -cx active)" ;;
 *is-enabled*) echo enabled ;;
 *preview) grep -q retention "$2" && [ "$HOST" = k3 ] && echo 'it deletes orders' && exit 1; exit 0 ;;
 setup*) echo "$HOST $*" >>"$(dirname "$0")/calls"

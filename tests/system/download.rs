@@ -11,8 +11,9 @@ use tempfile::TempDir;
 use crate::release::release;
 use crate::setup::{apart, words};
 
-/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing.
-const PREPARE: &str = r#"cd "$3"; PATH=$PATH:${2%/*}; export KAFKA_NODE_NAME=localhost
+/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing. `setup` locks its program
+/// file, so each test has a copy.
+const PREPARE: &str = r#"cd "$3"; mkdir bin; cp "$2" bin; PATH=$PATH:$PWD/bin; export KAFKA_NODE_NAME=localhost
     name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
     mkdir -p good/4.4.0; cp $name $file
     echo "$name: $(echo $sum | tr a-f A-F | fold -w8 | xargs -n6)" >$file.sha512
