@@ -145,6 +145,7 @@ fn build(family: Family) -> Built {
         family,
         root: PathBuf::from(env!("CARGO_MANIFEST_DIR")),
         binary,
+        arch: std::env::consts::ARCH,
         pages: pages().to_owned(),
         topdir: dir.path().join("top"),
         version: env!("CARGO_PKG_VERSION").into(),

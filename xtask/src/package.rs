@@ -1,6 +1,7 @@
 //! `cargo xtask rpm` and `cargo xtask deb`: build a package with a binary that runs on glibc 2.17, and print its path,
 //! size and requirements. The step `package` of the tests does the same with a debug binary.
 
+mod arch;
 mod estimate;
 mod glibc;
 mod pack;
@@ -17,16 +18,19 @@ use crate::fetch::{self, DPKG_DEB, RPMBUILD};
 use crate::files;
 use crate::process;
 use crate::task::{Task, seconds};
+pub use arch::Arch;
 use glibc::{CEILING, newest_glibc};
 pub use pack::Family;
 use pack::Pack;
 
 /// The maximum size of a package, in bytes.
 const SIZE_LIMIT: u64 = 7 * 1024 * 1024;
-const TARGET: &str = "x86_64-unknown-linux-gnu";
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
+    /// The architecture of the nodes (default: that of --binary, else x86_64)
+    #[arg(long, value_enum)]
+    pub arch: Option<Arch>,
     /// Package this binary instead of building one; its size and its glibc version are not checked
     #[arg(long, value_name = "PATH")]
     pub binary: Option<PathBuf>,
@@ -50,13 +54,15 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
     fetch::programs(task, &[program], "it makes the package")?;
     let binary = match &options.binary {
         Some(binary) => binary.canonicalize().with_context(|| format!("find {}", binary.display()))?,
-        None => build(task)?,
+        None => build(task, options.arch.unwrap_or(Arch::X86_64))?,
     };
+    let arch = Arch::of(&binary, options.arch)?;
     let topdir = task.target.join(format!("{name}/.build.{}", std::process::id()));
     let pack = Pack {
         family,
         root: task.root.clone(),
         binary,
+        arch: arch.name(),
         pages: topdir.join("pages"),
         topdir,
         version: version(task)?,
@@ -83,44 +89,60 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
 /// and estimates the size of the release binary.
 pub fn rehearse(task: &Task, binary: &Path) -> Result<String> {
     let (binary, out) = (cargo::stripped(task, binary)?, task.target.join("suite/packages"));
-    let options = Options { binary: Some(binary), out: Some(out.clone()), release: 1, quick: true };
-    let expected = format!("kafka-node {}\n", version(task)?);
-    for (family, unpack) in [(Family::Rpm, r#"rpm2archive - <"$0" | tar -xz"#), (Family::Deb, r#"dpkg-deb -x "$0" ."#)]
-    {
-        files::remove(&out)?;
-        let package = run(task, family, &options)?;
-        process::output(Command::new("sh").args(["-c", unpack]).arg(&package).current_dir(&out))?;
-        let said = process::output(Command::new(out.join("usr/bin/kafka-node")).arg("--version"))?;
-        ensure!(said == expected, "{} contains {said}", package.display());
-        for file in ["man/man1/kafka-node.1.gz", "bash-completion/completions/kafka-node"] {
-            ensure!(out.join("usr/share").join(file).is_file(), "{} lacks {file}", package.display());
-        }
+    let options = Options { arch: None, binary: Some(binary), out: Some(out.clone()), release: 1, quick: true };
+    for family in [Family::Rpm, Family::Deb] {
+        check_contents(task, family, &run(task, family, &options)?, |program| Command::new(program))?;
     }
     files::remove(&out)?;
     estimate::size(estimate::lines_of_code(&task.root)?)
 }
 
+/// Unpacks a package, and runs its program with the command that `command_for` returns.
+fn check_contents(
+    task: &Task,
+    family: Family,
+    package: &Path,
+    command_for: impl FnOnce(&Path) -> Command,
+) -> Result<()> {
+    let unpack = match family {
+        Family::Rpm => r#"rpm2archive - <"$0" | tar -xz"#,
+        Family::Deb => r#"dpkg-deb -x "$0" ."#,
+    };
+    let tree = task.target.join("suite/unpacked");
+    files::remove(&tree)?;
+    files::make_dir(&tree)?;
+    process::output(Command::new("sh").args(["-c", unpack]).arg(package).current_dir(&tree))?;
+    let said = process::output(command_for(&tree.join("usr/bin/kafka-node")).arg("--version"))?;
+    ensure!(said == format!("kafka-node {}\n", version(task)?), "{} contains {said}", package.display());
+    for file in ["man/man1/kafka-node.1.gz", "bash-completion/completions/kafka-node"] {
+        ensure!(tree.join("usr/share").join(file).is_file(), "{} lacks {file}", package.display());
+    }
+    files::remove(&tree)
+}
+
 /// Builds the binary, linked for CentOS 7.
-fn build(task: &Task) -> Result<PathBuf> {
-    let zig = fetch::zig(task)?;
+pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
+    let (zig, rustc) = (fetch::zig(task)?, fetch::rustc_for(task, arch)?);
     let lines = estimate::lines_of_code(&task.root)?;
-    task.print(format!("package: building {lines} lines for glibc {CEILING} (the first build takes some minutes)"));
+    task.print(format!("package: building {lines} lines for {arch} and glibc {CEILING} (some minutes at first)"));
     let begun = Instant::now();
     // zig compiles the old glibc here once and reuses it in later builds.
     let cache = task.cache.join("zig-cache");
     let mut command = Command::new(&zig.zigbuild);
     command
         .args(["zigbuild", "--release", "--package", "kafka-node", "--bin", "kafka-node", "--target"])
-        .arg(format!("{TARGET}.{CEILING}"))
+        .arg(format!("{}.{CEILING}", arch.target()))
         .arg("--target-dir")
         .arg(&task.target)
         .current_dir(&task.root)
+        .envs(rustc.map(|rustc| ("RUSTC", rustc)))
         .env("CARGO_ZIGBUILD_ZIG_PATH", &zig.zig)
         .env("CARGO_ZIGBUILD_CACHE_DIR", cache.join("zigbuild"))
         .env("ZIG_GLOBAL_CACHE_DIR", cache.join("zig"));
     process::run_logged(&mut command, &task.log("zigbuild")).context("build kafka-node with zig")?;
-    let binary = task.target.join(TARGET).join("release/kafka-node");
-    let newest = newest_glibc(&binary).with_context(|| format!("check {}", binary.display()))?;
+    let binary = task.target.join(arch.target()).join("release/kafka-node");
+    let newest = arch.check_alignment(&binary).and_then(|()| newest_glibc(&binary));
+    let newest = newest.with_context(|| format!("check {}", binary.display()))?;
     let size = cargo::size(&binary)?;
     task.print(format!("package: {}, {size}, needs glibc {newest} ({})", binary.display(), seconds(begun.elapsed())));
     Ok(binary)

@@ -54,8 +54,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let steps = Step::value_variants().iter().filter(|step| options.only.is_none_or(|only| only == **step));
     suite::run_all(task, "cargo xtask release-check", steps.map(|step| (name(step), step.parts())), |(family, bed)| {
         // Only the first step compiles.
-        let package =
-            package::run(task, family, &package::Options { binary: None, out: None, release: 1, quick: false })?;
+        let options = package::Options { arch: None, binary: None, out: None, release: 1, quick: false };
+        let package = package::run(task, family, &options)?;
         if let Some(options) = bed {
             testbed::run(task, &testbed::Options::of_test("release", &package, options)?)?;
         }

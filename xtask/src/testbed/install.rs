@@ -85,7 +85,7 @@ impl Source {
 /// Builds a package with this binary, or with a newly built one.
 pub fn package(task: &Task, family: Family, binary: Option<PathBuf>, release: u32) -> Result<PathBuf> {
     let out = Some(task.cache.join("testbed/packages"));
-    package::run(task, family, &package::Options { binary, out, release, quick: false })
+    package::run(task, family, &package::Options { arch: None, binary, out, release, quick: false })
 }
 
 /// Checks that this machine can run a bed, and installs missing programs.

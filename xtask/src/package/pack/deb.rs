@@ -1,6 +1,5 @@
 //! The .deb: the control file and maintainer scripts of `deb/`, packed by dpkg-deb.
 
-use std::env::consts::ARCH;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +10,7 @@ use super::{Pack, set_mode};
 
 pub(super) fn build(pack: &Pack, entries: &[Entry]) -> io::Result<PathBuf> {
     let (tree, version) = (pack.tree(), version(pack));
-    let architecture = match ARCH {
+    let architecture = match pack.arch {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,

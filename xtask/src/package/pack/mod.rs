@@ -36,6 +36,8 @@ pub struct Pack {
     pub root: PathBuf,
     /// The kafka-node binary. The file may have any name.
     pub binary: PathBuf,
+    /// The architecture of the binary, as `uname -m` prints it.
+    pub arch: &'static str,
     /// The output directory of the example `pages`, with `man/` and `completions/`.
     pub pages: PathBuf,
     /// The build directory: empty or missing at first. The finished package is below it.

@@ -1,6 +1,5 @@
 //! The RPM: `rpm/kafka-node.spec` with the list of files, packed by rpmbuild.
 
-use std::env::consts::ARCH;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -11,11 +10,11 @@ use super::contents::{Content, Entry};
 
 /// rpmbuild ignores the user's settings and the rpm database of the machine.
 pub(super) fn build(pack: &Pack, entries: &[Entry]) -> io::Result<PathBuf> {
-    let spec = pack.topdir.join("kafka-node.spec");
+    let (spec, arch) = (pack.topdir.join("kafka-node.spec"), pack.arch);
     fs::write(&spec, pack.script("rpm/kafka-node.spec")? + &entries.iter().map(line).collect::<String>())?;
     fs::create_dir_all(pack.topdir.join("tmp"))?;
     let mut command = Command::new("rpmbuild");
-    command.args(["-bb", "--quiet", "--target", &format!("{ARCH}-linux")]);
+    command.args(["-bb", "--quiet", "--target", &format!("{arch}-linux")]);
     let top = pack.topdir.display();
     for definition in [
         format!("_topdir {top}"),
@@ -29,7 +28,7 @@ pub(super) fn build(pack: &Pack, entries: &[Entry]) -> io::Result<PathBuf> {
         command.arg("--define").arg(definition);
     }
     pack.run(command.arg(spec))?;
-    Ok(pack.topdir.join(format!("RPMS/{ARCH}/kafka-node-{}-{}.el7.{ARCH}.rpm", pack.version, pack.release)))
+    Ok(pack.topdir.join(format!("RPMS/{arch}/kafka-node-{}-{}.el7.{arch}.rpm", pack.version, pack.release)))
 }
 
 /// The line of `%files`.
