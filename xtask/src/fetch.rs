@@ -268,7 +268,7 @@ fn pip(task: &Task, pins: &str, into: &Path) -> Result<PathBuf> {
     process::run_logged(&mut pip, &task.log("pip")).map(|()| into.to_owned())
 }
 
-/// A program with its package name for apt-get, and for dnf and yum.
+/// A program, or the absolute path of a file, with its package name for apt-get, and for dnf and yum.
 pub type Program = (&'static str, &'static str, &'static str);
 
 const MVN: Program = ("mvn", "maven", "maven");
@@ -281,6 +281,10 @@ pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansi
 pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 /// A client with librdkafka.
 pub const KCAT: Program = ("kcat", "kcat", "kcat");
+pub const QEMU: Program = ("/usr/bin/qemu-aarch64", "qemu-user", "qemu-user");
+/// Only Debian and Ubuntu have this package.
+pub const ARM64_LIBC: Program =
+    ("/usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1", "libc6-arm64-cross", "libc6-arm64-cross");
 pub const GROFF: Program = ("groff", "groff-base", "groff-base");
 /// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");

@@ -2,6 +2,7 @@
 //! size and requirements. The step `package` of the tests does the same with a debug binary.
 
 mod arch;
+pub mod emulation;
 mod estimate;
 mod glibc;
 mod pack;

@@ -1,10 +1,11 @@
-//! `cargo xtask release-check`: what `.ci/run` leaves out because it needs the release build. It builds both packages,
-//! which checks their limits, and runs the main scenarios of the test bed with them.
+//! `cargo xtask release-check`: what `.ci/run` leaves out because it needs the release build. It builds all packages,
+//! which checks their limits. Those for x86_64 run the main scenarios of the test bed, and the program for aarch64 runs
+//! under emulation.
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 
-use crate::package::{self, Family};
+use crate::package::{self, Arch, Family, emulation};
 use crate::task::{Task, name};
 use crate::{suite, testbed};
 
@@ -22,6 +23,12 @@ enum Step {
     Rpm,
     /// The same for the .deb
     Deb,
+    /// The same for the RPM for aarch64, and run its program under emulation
+    RpmAarch64,
+    /// The same for the .deb for aarch64
+    DebAarch64,
+    /// The tests that start the program, with the binary for aarch64 under emulation
+    Emulated,
     /// The .deb with Kafka 2 and ZooKeeper
     Zookeeper,
     /// The RPM with Kafka 4 and cgroup v2
@@ -30,15 +37,25 @@ enum Step {
     Combined,
 }
 
+/// What a step does. Only the first step of each architecture compiles.
+enum Work {
+    Package(Family, Arch),
+    Emulate,
+    /// Install the package for x86_64, with these options of `cargo xtask testbed test`.
+    Bed(Family, &'static str),
+}
+
 impl Step {
-    /// The package of a step, and the options of `cargo xtask testbed test` if the step installs it.
-    fn parts(self) -> (Family, Option<&'static str>) {
+    fn work(self) -> Work {
         match self {
-            Step::Rpm => (Family::Rpm, None),
-            Step::Deb => (Family::Deb, None),
-            Step::Zookeeper => (Family::Deb, Some(ZOOKEEPER)),
-            Step::Kraft => (Family::Rpm, Some(KRAFT)),
-            Step::Combined => (Family::Rpm, Some(COMBINED)),
+            Step::Rpm => Work::Package(Family::Rpm, Arch::X86_64),
+            Step::Deb => Work::Package(Family::Deb, Arch::X86_64),
+            Step::RpmAarch64 => Work::Package(Family::Rpm, Arch::Aarch64),
+            Step::DebAarch64 => Work::Package(Family::Deb, Arch::Aarch64),
+            Step::Emulated => Work::Emulate,
+            Step::Zookeeper => Work::Bed(Family::Deb, ZOOKEEPER),
+            Step::Kraft => Work::Bed(Family::Rpm, KRAFT),
+            Step::Combined => Work::Bed(Family::Rpm, COMBINED),
         }
     }
 }
@@ -52,15 +69,30 @@ const COMBINED: &str = "--kafka 3.9.1 --combined --dynamic --root bullseye \
 
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     let steps = Step::value_variants().iter().filter(|step| options.only.is_none_or(|only| only == **step));
-    suite::run_all(task, "cargo xtask release-check", steps.map(|step| (name(step), step.parts())), |(family, bed)| {
-        // Only the first step compiles.
-        let options = package::Options { arch: None, binary: None, out: None, release: 1, quick: false };
-        let package = package::run(task, family, &options)?;
-        if let Some(options) = bed {
-            testbed::run(task, &testbed::Options::of_test("release", &package, options)?)?;
+    let steps = steps.map(|step| (name(step), step.work()));
+    suite::run_all(task, "cargo xtask release-check", steps, |work| perform(task, work))
+}
+
+fn perform(task: &Task, work: Work) -> Result<String> {
+    let build = |family, arch| {
+        let options = package::Options { arch: Some(arch), binary: None, out: None, release: 1, quick: false };
+        package::run(task, family, &options)
+    };
+    match work {
+        Work::Package(family, arch) => {
+            let package = build(family, arch)?;
+            if arch == Arch::Aarch64 {
+                emulation::run_packaged(task, family, &package)?;
+            }
+            Ok(package.display().to_string())
         }
-        Ok(package.display().to_string())
-    })
+        Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
+        Work::Bed(family, options) => {
+            let package = build(family, Arch::X86_64)?;
+            testbed::run(task, &testbed::Options::of_test("release", &package, options)?)?;
+            Ok(package.display().to_string())
+        }
+    }
 }
 
 #[cfg(test)]
@@ -69,8 +101,8 @@ mod tests {
 
     #[test]
     fn every_scenario_exists_and_fits_its_bed() -> Result<()> {
-        for (family, options) in Step::value_variants().iter().map(|step| step.parts()) {
-            if let Some(options) = options {
+        for step in Step::value_variants() {
+            if let Work::Bed(family, options) = step.work() {
                 assert!(testbed::Options::of_test("a", "b".as_ref(), options)?.scenarios(family)? > 1, "{options}");
             }
         }
