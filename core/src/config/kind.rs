@@ -71,7 +71,12 @@ impl Config {
     /// During a migration a node runs both a ZooKeeper server and a controller. Returns the configuration of the one
     /// that the node's broker does not use.
     pub fn other_member(&self) -> Option<&Config> {
-        self.other().filter(|other| self.phase() >= Some(MigrationPhase::Copying) && other.this_node().roles.member())
+        self.other_quorum().filter(|other| other.this_node().roles.member())
+    }
+
+    /// As [`Config::other_member`], also on a node with only a broker.
+    pub fn other_quorum(&self) -> Option<&Config> {
+        self.other().filter(|_| self.phase() >= Some(MigrationPhase::Copying))
     }
 
     /// The configuration with ZooKeeper, if the cluster still has ZooKeeper.

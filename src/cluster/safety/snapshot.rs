@@ -151,7 +151,7 @@ pub async fn check_failover(config: &Config, store: &Store, limit: Duration) -> 
 /// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon
 /// as one of them is active.
 async fn deciding(config: &Config) -> &Config {
-    let Some(other) = config.other_member().filter(|_| config.phase() == Some(MigrationPhase::Copying)) else {
+    let Some(other) = config.other_quorum().filter(|_| config.phase() == Some(MigrationPhase::Copying)) else {
         return config;
     };
     if quorum::leader(&Controller::all(other), MEMBER_LIMIT).await.is_some() { other } else { config }
@@ -195,7 +195,7 @@ fn brokers(config: &Config, registered: impl Fn(BrokerId) -> bool) -> Vec<Broker
 /// needed, and a node counts with the worse one of its members.
 async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let is_needed = |_: &&Config| config.phase() < Some(MigrationPhase::Finalized);
-    let Some(other) = config.other_member().filter(is_needed) else { return members_of(config, limit).await };
+    let Some(other) = config.other_quorum().filter(is_needed) else { return members_of(config, limit).await };
     let (mut members, others) = tokio::join!(members_of(config, limit), members_of(other, limit));
     let serves = |member: &MemberSeen| matches!(member.state, MemberState::Serving { .. });
     // No controller serves yet, so only ZooKeeper counts.
