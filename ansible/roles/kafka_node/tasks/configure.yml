@@ -18,7 +18,14 @@
 # After a migration, kafka-node setup has written it.
 - name: Read the id of the cluster in that file
   ansible.builtin.command:
-    argv: [awk, -F, '"', '/^ *\[/ { table = $0 } table ~ /\[cluster\]/ && /^ *id *=/ { print $2 }', "{{ kafka_node_file }}"]
+    argv:
+      - awk
+      - >-
+        { sub(/#.*/, ""); gsub(/[ \t\r"\047]/, "") }
+        /^\[/ { table = $0 }
+        table == "[cluster]" && sub(/^id=/, "") || table == "" && (sub(/^cluster\.id=/, "") || sub(/^cluster=[{](.*,)?id=/, ""))
+        { sub(/[,}].*/, ""); print }
+      - "{{ kafka_node_file }}"
   register: kafka_node_cluster
   changed_when: false
   check_mode: false
