@@ -97,7 +97,7 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
 }
 
 /// Kafka brings a log directory back online only when the broker starts.
-const RESTART: &str = "systemctl restart kafka-node";
+const RESTART: &str = "kafka-node can-reboot && systemctl restart kafka-node";
 
 /// The finding about the directory `path`, which is no longer in `log_dirs` but still has `partitions`. No other broker
 /// has them in sync; or that is `unknown`, for the reason given.

@@ -262,7 +262,7 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
                 Warn,
                 "kafka-untried",
                 text,
-                "install a tested Kafka version from its .tgz: kafka-node setup --kafka FILE",
+                "install a tested release: kafka-node setup --kafka VERSION",
             );
         }
         Some((2, 6..=8)) => (3, 5),
@@ -274,7 +274,7 @@ pub(super) fn versions(plan: &Plan, found: &mut Findings) {
                 Warn,
                 "kafka-untried",
                 text,
-                "install a tested Kafka version from its .tgz: kafka-node setup --kafka FILE",
+                "install a tested release: kafka-node setup --kafka VERSION",
             );
         }
     };

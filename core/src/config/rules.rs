@@ -491,7 +491,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
     for (at, (name, place)) in places.iter().enumerate() {
         if let Some((first, _)) = places.iter().take(at).find(|(_, other)| other == place) {
             let text = format!(
-                "according to this configuration, the brokers of {first} and {name} {SHARED_ADDRESS} {place}: in advertised.listeners, write the placeholder {{name}} or {{address}} instead of the host, or set that property for each [[node]]"
+                "according to this configuration, the brokers of {first} and {name} {SHARED_ADDRESS} {place}: remove [kafka] advertised, or write {{name}} or {{address}} instead of the host in advertised.listeners, or set either for each [[node]]"
             );
             warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
         }

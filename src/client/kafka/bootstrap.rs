@@ -155,7 +155,7 @@ pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<Broke
 }
 
 async fn connect_to_fresh(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    let state = quorum_state(config, deadline).await.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; check the quorum with kafka-node status --cluster")?;
+    let state = quorum_state(config, deadline).await.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; run kafka-node why on the nodes with a controller")?;
     if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
     }

@@ -46,7 +46,7 @@ pub async fn survey(connector: &Connector, address: &str, limit: Duration) -> (Q
 /// Returns the whole reply, or the reason why there is none.
 ///
 /// No newline is sent after `srvr`: the server closes the connection without reading it, and the reset that follows can
-/// overtake the reply (18 of 180 replies were empty for this reason, `docs/development/facts.md`).
+/// overtake the reply (`docs/development/facts.md`).
 async fn exchange(connector: &Connector, address: &str) -> Result<Vec<u8>, QuorumAnswer> {
     let mut link = connector.connect_to_zookeeper(address).await.map_err(|failure| match failure {
         NoConnection::Refused => QuorumAnswer::Refused,

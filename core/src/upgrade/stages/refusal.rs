@@ -42,7 +42,7 @@ pub enum Refusal {
     NoWayBack,
     #[error(
         "{node} does not know that the cluster is migrating from ZooKeeper; was its machine replaced?\n  \
-         help: unpack both releases of Kafka on {node} with kafka-node setup --kafka FILE, then run there: systemctl restart kafka-node"
+         help: unpack both releases of Kafka on {node} with kafka-node setup --kafka VERSION, then run there: systemctl restart kafka-node"
     )]
     LostPhase { node: String },
     #[error("another upgrade was started meanwhile")]

@@ -67,7 +67,7 @@ pub fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
         let files = unpacked.iter().map(|answer| format!("{} has {}", answer.node, answer.files));
         obstacles.push(format!(
             "the jars of this Kafka version differ between the nodes ({}); \
-             on the node with the incomplete copy, move the directory of this version away, and run as root: kafka-node setup --kafka FILE",
+             on the node with the incomplete copy, move the directory of this version away, and run as root: kafka-node setup --kafka VERSION",
             files.collect::<Vec<_>>().join(", ")
         ));
     }
