@@ -160,6 +160,12 @@ fn download_step(machine: &Machine<'_>, download: &Download, target: &Path, unpa
 fn install(machine: &Machine<'_>, new: &str, unpack: impl FnOnce(&Path, &Path) -> SetupStep) -> Vec<SetupStep> {
     let (home, request) = (&machine.config.kafka.home, machine.request);
     let (target, (version, link)) = (release_directory(home, new), in_home(machine));
+    // Only an upgrade replaces the first release, and that needs a cluster that runs. A configuration with ZooKeeper may
+    // be that of a cluster that has migrated.
+    let is_first = version.is_none() && request.release.is_none() && machine.config.uses_controllers();
+    if let Some(detail) = suits_config(machine.config, new).err().filter(|_| is_first) {
+        return vec![step(format!("Kafka {new}"), State::Cannot, format!("it {detail}"))];
+    }
     // The operator created a directory at `home`, not a link. Another release goes beside it, where an upgrade finds
     // it.
     let is_directory = link.is_none() && fs::symlink_metadata(machine.root.at(home)).is_ok() && target != *home;
@@ -216,8 +222,10 @@ fn keep_link(step: SetupStep, version: &str) -> SetupStep {
     if step.state != State::Change {
         return step;
     }
-    let detail =
-        format!("{}; to switch all nodes to the new Kafka version: kafka-node upgrade --to {version}", step.words);
+    let detail = format!(
+        "{}; on a node that has never run: kafka-node setup --use {version}; to switch all nodes to the new Kafka version: kafka-node upgrade --to {version}",
+        step.words
+    );
     SetupStep::new(step.what, step.why, State::Left, detail)
 }
 

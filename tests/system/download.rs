@@ -113,6 +113,11 @@ fn the_proxy_and_the_authorities_of_the_machine_are_used() {
 }
 
 #[test]
+fn a_first_release_that_cannot_run_the_configuration_is_not_downloaded() {
+    assert_eq!(requests_of("fails 'use Kafka 3.9 or later' --kafka 3.6.2"), [""; 0]);
+}
+
+#[test]
 fn nodes_that_get_kafka_4_without_an_id_are_not_told_to_start() {
     requests_of(
         r#"echo "node = [{ name = 'localhost', id = 1, address = '127.0.0.1' }, { name = 'b', id = 2, address = '127.0.0.2' }]
