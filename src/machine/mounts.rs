@@ -79,7 +79,7 @@ fn above(not_mounted: &[PathBuf], path: &Path) -> Option<String> {
 
 /// The mount point of `/etc/fstab`, at `path` or above it, that is not mounted.
 pub fn unmounted(root: &HostRoot, path: &Path) -> Option<String> {
-    above(&not_mounted(root, path), path)
+    above_or_behind_link(&not_mounted(root, path), path)
 }
 
 /// The mount point of `/etc/fstab` that is not mounted, and has Kafka, Java or one of kafka-node's own directories.
