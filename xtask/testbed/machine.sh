@@ -31,7 +31,7 @@ while :; do
   say "power on"
   systemd-nspawn --quiet --register=no --keep-unit --directory="$BED_NODE/root" \
     --machine="$BED_HOST" --hostname="$BED_HOST" --network-namespace-path="/run/netns/$BED_NETNS" \
-    --resolv-conf=off --timezone=off --link-journal=no --console=pipe \
+    --resolv-conf=off --timezone=off --link-journal=no --console=pipe --capability=CAP_NET_ADMIN \
     --bind="$BED_NODE/disk/data:/data" --bind-ro="$BED_SHARE:/mnt/share" $BED_FIRST \
     >>"$BED_NODE/console.log" 2>&1 </dev/null &
   nspawn=$!
