@@ -29,6 +29,7 @@ use crate::workflow::CommandError;
 use super::Exit;
 use super::common::{confirm, fail, failed, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
+use super::first_steps::FirstSteps;
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
 
@@ -149,15 +150,17 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         return fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run");
     }
     with_store(config, async |store| {
-        let planner = RealPlanner { config, store, tell: &|text| _ = start.json || print(text) };
+        let first = FirstSteps::new(start.dry_run, start.yes, start.json);
+        let (tell, agrees_to) = (|text: &str| _ = start.json || print(text), |plan: &_| first.agrees_to(plan));
+        let planner = RealPlanner { config, store, tell: &tell, agrees_to: &agrees_to };
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
-                return begin(&command, args, start, job.clone()).await.unwrap_or_else(|error| match error {
+                return begin(&command, args, start, job.clone(), &first).await.unwrap_or_else(|error| match error {
                     CommandError::Unavailable(text) if is_stopped(config) => {
                         fail(Exit::Unavailable, &format!("{text}\n  help: {NOT_STARTED}"))
                     }
-                    error => failed(&error),
+                    error => first.failed(error),
                 });
             }
             Some(ApplyVerb::Preview) => return preview(config, store).await,
@@ -216,6 +219,7 @@ async fn begin(
     args: &ApplyArgs,
     start: &StartArgs,
     job: Option<Job>,
+    first: &FirstSteps,
 ) -> Result<Exit, CommandError> {
     let config = command.config;
     let tell = |text: &str| start.json || print(text);
@@ -236,6 +240,10 @@ async fn begin(
     let (planned, change) = loop {
         let (planned, before) = match command.compare(&request, retries).await? {
             Comparison::Planned(planned, before) => (planned, before),
+            Comparison::NotSetUp => {
+                idle = first.without_agreement();
+                break (Planned::default(), None);
+            }
             Comparison::BehindJob(job, state) => {
                 let planned = Planned { notes: vec![behind_job(&job, &state)], ..Planned::default() };
                 tell(&describe(config, None, &planned, 0));
@@ -252,7 +260,7 @@ async fn begin(
         };
         if args.reversible && !planned.irreversible.is_empty() {
             let losses = irreversible(&planned.irreversible);
-            return Ok(fail(Exit::No, &format!("nothing was changed: --reversible\n{losses}")));
+            return Ok(fail(Exit::No, &format!("{}: --reversible\n{losses}", first.unchanged())));
         }
         let throttle = request.throttle_after(&before);
         tell(&describe(config, request.job.as_ref(), &planned, throttle));
@@ -261,7 +269,7 @@ async fn begin(
         }
         if !start.yes
             && !planned.stages.is_empty()
-            && let Err(exit) = confirm("carry out these steps?", "nothing was changed")
+            && let Err(exit) = confirm("carry out these steps?", first.unchanged())
         {
             return Ok(exit);
         }
@@ -289,7 +297,9 @@ async fn begin(
     };
     if start.json {
         let steps = planned.stages.iter().map(|(stage, reason)| json!({"step": stage.to_string(), "reason": reason}));
-        let (changed, steps) = (!planned.stages.is_empty(), steps.collect::<Vec<_>>());
+        let setup = first.shown().into_iter().map(|step| json!({"step": step, "reason": "the change needs it"}));
+        let steps: Vec<_> = setup.chain(steps).collect();
+        let changed = !steps.is_empty();
         print(&format!(
             "{:#}",
             json!({"changed": changed, "steps": steps, "notes": planned.notes, "irreversible": planned.irreversible})

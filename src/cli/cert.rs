@@ -132,7 +132,9 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, thi
     if lines.is_empty() {
         lines.push(format!("nothing was changed in {}", path.display()));
     }
-    let mut heading = Some("\nCopy each bundle to its node. After the first copy, run kafka-node setup there:");
+    let mut heading = Some(
+        "\nCopy each bundle to its node. After the first copy, kafka-node setup or apply gives it to the service:",
+    );
     for (node, target) in nodes.iter().zip(*installed) {
         let (bundle, host) = (path.join(node.name.as_str()), &node.address);
         if written_in(&bundle) > 0 {

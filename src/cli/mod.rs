@@ -16,6 +16,7 @@ mod child;
 mod cluster_status;
 mod common;
 mod display;
+mod first_steps;
 mod history;
 mod import;
 mod init;
@@ -27,6 +28,7 @@ mod reset;
 mod roll;
 mod run;
 mod setup;
+mod setup_unit;
 mod status;
 mod stop;
 mod takeover;
@@ -228,6 +230,9 @@ Exit codes:
   2   no terminal to ask for confirmation, and no --yes
   75  another kafka-node setup is running")]
     Setup(setup::SetupArgs),
+    /// Do the steps of setup that the request on stdin names; only kafka-node-setup@.service runs this command
+    #[command(hide = true)]
+    SetupUnit,
     /// Create and renew the certificates and passwords of the nodes
     ///
     /// Each node needs its bundle for [security] enabled. The command works offline, also on a machine that is no node,
@@ -313,21 +318,22 @@ Exit codes:
     /// Make the cluster follow its configuration: settings, brokers and quorum members
     ///
     /// Works on any node, after you have copied the same files to all nodes. Every node compares them with what runs;
-    /// then the command prints the steps with their reasons and asks for confirmation. It reloads, restarts only the
-    /// JVMs that differ, gives new brokers their share, changes the quorum, and removes nodes with leaves = true.
-    /// Ctrl-C only ends the display.
+    /// then the command prints the steps with their reasons and asks for confirmation. It opens firewalls for new
+    /// nodes, creates new data directories, reloads, restarts only the JVMs that differ, gives new brokers their share,
+    /// changes the quorum, and removes nodes with leaves = true. Ctrl-C only ends the display.
     #[command(after_help = "\
 Exit codes:
   0   done, or nothing to do; with --detach or status also: in progress
   1   refused, or the change stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
   69  the cluster does not respond
-  75  interrupted; the change continues")]
+  75  interrupted, and the change continues; or paused;
+      with --dry-run: the nodes need a setup first")]
     Apply(apply::ApplyArgs),
     /// Upgrade Kafka on all nodes, or return to the previous release
     ///
-    /// Works on any node. Every node checks whether it can run the new release; then the command prints all steps and
-    /// asks for confirmation. The nodes restart one after the other, run for the soak time, and then raise the
+    /// Works on any node. Every node downloads the new release if it lacks it, and checks whether it can run it; then
+    /// the command prints all steps and asks for confirmation. The nodes restart one after the other, run for the soak time, and then raise the
     /// inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display. Without options, it shows the
     /// last upgrade.
     #[command(after_help = "\
@@ -338,7 +344,7 @@ Exit codes:
       or the upgrade stopped or was aborted
   2   no terminal to ask for confirmation, and no --yes
   69  the cluster does not respond
-  75  interrupted, and the upgrade continues;
+  75  interrupted, and the upgrade continues; with --dry-run: the nodes need a setup first;
       or refused briefly, while a return to ZooKeeper stops the controllers")]
     Upgrade(upgrade::UpgradeArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
@@ -447,6 +453,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
         Command::Init(args) => init::init(&line.source.resolve(), &args),
         Command::Setup(args) => setup::setup_from_files(&line.source, args),
+        Command::SetupUnit => setup_unit::serve(line.source.resolve()),
         Command::Cert(args) => cert::cert(&line.source.resolve(), &args),
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => with_config(&line.source, |config| takeover::takeover(&config, args)),

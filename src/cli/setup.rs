@@ -10,20 +10,20 @@ use serde::Serialize;
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::cluster::watch::security_phase::with_all_ports;
 use crate::config::{self, Config, Source};
-use crate::machine::host::{HostRoot, as_root, releases};
+use crate::machine::host::{HostRoot, as_root};
 use crate::machine::node_release::chosen_release;
 use crate::machine::programs::SystemPrograms;
-use crate::model::{MigrationPhase, Priority, Version};
+use crate::model::{MigrationPhase, Priority};
 use crate::setup::{
     Download, IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, named_version, offer_id,
-    own_program,
+    own_program, will_migrate,
 };
 
 use super::common::{confirm, fail, print_remark};
 use super::{Exit, SourceArgs, print, with_config};
 
 /// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
-const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
+pub(super) const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 
 /// Arguments of `kafka-node setup`.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -135,7 +135,7 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     let request =
         Request { archive, download, sha512, release, chown, zone, migrated, id_offer, program: own_program() };
     let prepared;
-    let config = match will_migrate(config, given) {
+    let config = match will_migrate(config, given.and_then(named_version)) {
         true => {
             prepared = config.clone().with_room_for_controllers();
             &prepared
@@ -193,13 +193,6 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
         print(&serde_json::to_string_pretty(&report).unwrap_or_default());
     }
     if report.ok { Exit::Yes } else { Exit::No }
-}
-
-/// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get one.
-fn will_migrate(config: &Config, given: Option<&Path>) -> bool {
-    let unpacks = given.and_then(named_version).and_then(|version| Version::of(version).major());
-    config.uses_zookeeper()
-        && releases(config).iter().filter_map(|version| Version::of(version).major()).chain(unpacks).any(|it| it >= 4)
 }
 
 /// Only characters that are safe in a path, because the version becomes part of one.

@@ -16,20 +16,26 @@ use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::membership::apply::document::ApplyDoc;
 use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;
 use crate::upgrade::work::command::{Begun, Command, Operator, read};
 use crate::upgrade::work::planning::Request;
+use crate::workflow::setup::SetupPlan;
 use crate::workflow::{CommandError, exclusion};
 
-use super::common::{confirm, fail, failed, interrupted, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
+use super::first_steps::FirstSteps;
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
 use super::setup::{SetupArgs, setup, version};
 use super::{Exit, SourceArgs, load_running};
+
+/// How long the command waits for the links after the end. A node learns of its task within 10 s.
+const LINK_LIMIT: Duration = Duration::from_secs(60);
 
 /// Arguments of `kafka-node upgrade`.
 #[derive(Clone, Debug, Args)]
@@ -107,7 +113,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             return exit;
         }
     }
-    let (mut watch, terminal) = (false, Terminal { yes: args.yes, declined: Cell::new(Exit::No) });
+    let first = FirstSteps::new(args.dry_run, args.yes, false);
+    let (mut watch, terminal) = (false, Terminal { yes: args.yes, declined: Cell::new(Exit::No), first });
     let exit = with_store(config, async |store| {
         let command = Command { config, store, operator: &terminal, by: user_and_node(config) };
         let order = match args.verb {
@@ -126,7 +133,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             None if args.to.is_none() && !args.back => return status(store, args.json).await,
             None => {
                 if let Err(error) = exclusion::check::<ApplyDoc>(store).await {
-                    return terminal.fail(&error);
+                    return terminal.fail(error);
                 }
                 if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
                     let help = "run kafka-node apply, then delete its [[node]]";
@@ -147,13 +154,14 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     Ok(Begun::Started) => watch = true,
                     Ok(Begun::DryRun) => drop(print("nothing was changed: --dry-run")),
                     Ok(Begun::NothingToDo) => {}
-                    Err(error) => return terminal.fail(&error),
+                    Ok(Begun::NotSetUp) => return terminal.first.without_agreement(),
+                    Err(error) => return terminal.fail(error),
                 }
                 return Exit::Yes;
             }
         };
         if let Err(error) = command.order(order).await {
-            return terminal.fail(&error);
+            return terminal.fail(error);
         }
         status(store, false).await;
         Exit::Yes
@@ -178,6 +186,7 @@ struct Terminal {
     yes: bool,
     /// The exit code if the operator did not agree.
     declined: Cell<Exit>,
+    first: FirstSteps,
 }
 
 impl Operator for Terminal {
@@ -185,8 +194,13 @@ impl Operator for Terminal {
         print(text);
     }
 
+    fn agrees_to(&self, setup: &SetupPlan) -> bool {
+        self.first.agrees_to(setup)
+    }
+
     fn agrees(&self) -> bool {
-        self.yes || confirm("start the upgrade?", "nothing was changed").map_err(|exit| self.declined.set(exit)).is_ok()
+        self.yes
+            || confirm("start the upgrade?", self.first.unchanged()).map_err(|exit| self.declined.set(exit)).is_ok()
     }
 
     async fn interrupts(&self) {
@@ -195,8 +209,8 @@ impl Operator for Terminal {
 }
 
 impl Terminal {
-    fn fail(&self, error: &CommandError) -> Exit {
-        if *error == CommandError::Declined { self.declined.get() } else { failed(error) }
+    fn fail(&self, error: CommandError) -> Exit {
+        if error == CommandError::Declined { self.declined.get() } else { self.first.failed(error) }
     }
 }
 
@@ -235,7 +249,7 @@ async fn text(store: &Store, upgrade: &Upgrade, roll: Option<&RollDoc>) -> Vec<S
 /// migration has moved the upgrade's plan out of the store of this configuration.
 fn follow(config: &Config, screen: &mut Screen, until_soak: bool) -> Option<Exit> {
     const INTERRUPTED: &str = "stopped watching; the upgrade continues. Watch again: kafka-node upgrade status --watch; end it: kafka-node upgrade abort";
-    let (mut id, mut has_moved) = (None, false);
+    let (mut id, mut has_moved, mut links) = (None, false, None);
     let exit = with_store(config, async |store| {
         let look = async |screen: &mut Screen| {
             let (doc, roll) = match read(store).await {
@@ -256,6 +270,9 @@ fn follow(config: &Config, screen: &mut Screen, until_soak: bool) -> Option<Exit
             let roll = roll.as_ref();
             let online = if upgrade.roll_in_progress(roll).is_some() { online(store).await } else { None };
             screen.show(upgrade.progress(roll, online.as_deref(), &now()));
+            if upgrade.links_due().next().is_some() && !links.get_or_insert(Deadline::after(LINK_LIMIT)).is_over() {
+                return None;
+            }
             conclude(&upgrade, upgrade.standing(roll), until_soak).map(Some)
         };
         let end = screen.watch(look).await.unwrap_or_else(|| Some((Exit::TryLater, INTERRUPTED.to_owned())));
@@ -269,12 +286,15 @@ fn follow(config: &Config, screen: &mut Screen, until_soak: bool) -> Option<Exit
 fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<End> {
     Some(match standing {
         Standing::Done => {
-            let id =
-                if upgrade.leaves_zookeeper { ", and writes the id of the cluster into kafka-node.toml" } else { "" };
-            let next = format!(
-                "next, run on each node as root: kafka-node setup; it makes [kafka] home a link to this release{id}. It restarts nothing"
-            );
-            (Exit::Yes, format!("the upgrade is done: all nodes run {}\n{next}", upgrade.to))
+            let mut lines =
+                [vec![format!("the upgrade is done: all nodes run {}", upgrade.to)], upgrade.link_lines()].concat();
+            lines.extend(Some(upgrade.unlinked().join(", ")).filter(|nodes| !nodes.is_empty()).map(|nodes| {
+                format!("next, run on {nodes} as root: kafka-node setup; it makes [kafka] home a link to this release. It restarts nothing")
+            }));
+            lines.extend(upgrade.leaves_zookeeper.then(|| {
+                "kafka-node.toml still describes ZooKeeper. Before you add or replace a machine, run kafka-node setup on one node, copy the file to the others, and run kafka-node apply".to_owned()
+            }));
+            (Exit::Yes, lines.join("\n"))
         }
         Standing::Aborted => {
             let help =

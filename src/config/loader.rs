@@ -31,6 +31,20 @@ pub fn load(source: &Source) -> Result<Config, ConfigError> {
     Ok(config)
 }
 
+/// As [`load`], but reads no file that the configuration names. `check` must first accept each file, and each directory
+/// in which a drop-in could appear.
+pub fn load_without_secrets(
+    source: &Source,
+    check: &dyn Fn(&Path) -> Result<(), String>,
+) -> Result<Config, ConfigError> {
+    let check = |path: &Path| check(path).map_err(|reason| ConfigError::new(&reason));
+    let directory = source.path.parent().unwrap_or(Path::new(""));
+    let conf_d = Some(directory.join("conf.d")).filter(|path| fs::symlink_metadata(path).is_ok());
+    [directory, &source.path].into_iter().chain(conf_d.as_deref()).try_for_each(check)?;
+    drop_in_paths(&source.path)?.try_for_each(|path| check(&path))?;
+    read(&files(source)?, source.node.as_deref(), &source.host_names)
+}
+
 /// As [`load`], as if the main file had this text.
 pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
@@ -111,8 +125,11 @@ fn files(source: &Source) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
 
 /// The names and contents of the drop-ins of this main file.
 pub(crate) fn drop_ins(main: &Path) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
-    let paths = in_conf_d(main)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml"));
-    paths.map(|path| Ok((path.display().to_string(), bytes_of(&path)?))).collect()
+    drop_in_paths(main)?.map(|path| Ok((path.display().to_string(), bytes_of(&path)?))).collect()
+}
+
+fn drop_in_paths(main: &Path) -> Result<impl Iterator<Item = PathBuf>, ConfigError> {
+    Ok(in_conf_d(main)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml")))
 }
 
 /// `conf.d/*` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep backup

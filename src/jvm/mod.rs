@@ -11,6 +11,7 @@ pub(crate) mod children;
 mod exit_evidence;
 pub(crate) mod files;
 pub(crate) mod former;
+pub(crate) mod home_paths;
 pub mod hsperf;
 mod inputs;
 mod inter_broker;

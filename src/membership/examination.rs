@@ -1,6 +1,7 @@
 //! Examines this node for its report to `kafka-node apply`.
 //!
-//! Effects: reads the configuration files and the data directories; runs Java; connects to the other nodes.
+//! Effects: reads the configuration files and the data directories; runs Java; connects to the other nodes and to
+//! the root unit.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -30,6 +31,7 @@ use crate::model::Role;
 use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
 use crate::plan::make;
 use crate::plan::properties::parse;
+use crate::workflow::setup::RootUnit;
 
 use super::apply::irreversible::is_retention;
 use super::ensemble::server_data;
@@ -40,6 +42,7 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// The answers of all nodes share one document, so each restart has few reasons of at most this many bytes.
 const REASONS: usize = 3;
 const REASON_LENGTH: usize = 120;
+const NOT_MOUNTED: &str = "which is not mounted";
 
 /// Compares the files with what runs. `loaded` is the configuration of the supervisor.
 pub async fn examine(loaded: &Config) -> NodeReport {
@@ -49,7 +52,11 @@ pub async fn examine(loaded: &Config) -> NodeReport {
         (NodeReport { node: loaded.this_node().name.to_string(), problems, ..NodeReport::default() }, None)
     });
     if let Some(config) = config {
-        try_ports(&mut report, &config).await;
+        let running = loaded.as_running(&loaded.origin.running);
+        let unit = RootUnit { running: &running, files: &config };
+        (report.setup, ()) = tokio::join!(unit.list(None), try_ports(&mut report, &config));
+        // The unit does not know the mount points of earlier starts.
+        report.setup.provides_files &= !report.needs_setup.iter().any(|reason| reason.ends_with(NOT_MOUNTED));
     }
     report
 }
@@ -126,7 +133,7 @@ fn examine_directories(report: &mut NodeReport, old: &Config, new: &Config, runn
         // ZooKeeper creates its `dataLogDir`.
         for found in found.into_iter().filter(|it| it.key != DATA_LOG_DIR) {
             let what = match (&found.unmounted, &found.state) {
-                (Some(mount), _) => format!("is on {mount}, which is not mounted"),
+                (Some(mount), _) => format!("is on {mount}, {NOT_MOUNTED}"),
                 (None, DirectoryState::Usable) => continue,
                 (None, DirectoryState::Missing | DirectoryState::Dangling(_)) => "does not exist".to_owned(),
                 (None, _) => "cannot be read and written by the service".to_owned(),

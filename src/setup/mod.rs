@@ -1,5 +1,6 @@
 //! `kafka-node setup`: prepares a machine once, in steps. Each step is shown, confirmed by the operator, executed and
-//! checked again. `cli::setup` calls [`Machine::steps`], then [`Machine::perform`].
+//! checked again. `cli::setup` calls [`Machine::steps`], then [`Machine::perform`]. [`unit`] does some of
+//! the steps without an operator.
 //!
 //! Setup never starts the service, and never removes anything.
 //!
@@ -16,7 +17,10 @@ mod hosts;
 mod init;
 mod package;
 mod release;
+mod root_only;
 mod step;
+pub(crate) mod undelivered;
+pub mod unit;
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -28,9 +32,10 @@ use nix::fcntl::{Flock, FlockArg};
 use crate::checks::preflight::unmounted;
 use crate::checks::survey;
 use crate::config::{Config, Source, load_as, rewritten};
-use crate::machine::host::HostRoot;
+use crate::machine::host::{HostRoot, releases};
 use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::programs::Programs;
+use crate::model::Version;
 use crate::plan::separate_metadata_dir;
 
 pub(crate) use cluster_id::random_id;
@@ -272,6 +277,12 @@ impl<'a> Machine<'a> {
         let actions = vec![keep, Action::Write(file.to_owned(), [text, new])];
         step(State::Change, "it still describes the cluster with ZooKeeper".to_owned()).actions(actions)
     }
+}
+
+/// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get that as `next`.
+pub(crate) fn will_migrate(config: &Config, next: Option<&str>) -> bool {
+    let is_without_zookeeper = |version: &str| Version::of(version).major() >= Some(4);
+    config.uses_zookeeper() && releases(config).iter().map(String::as_str).chain(next).any(is_without_zookeeper)
 }
 
 /// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists.

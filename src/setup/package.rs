@@ -21,7 +21,7 @@ const PROGRAMS: [&str; 2] = ["/usr/bin/kafka-node", "/usr/local/bin/kafka-node"]
 const WRITTEN: &str = "# Written by kafka-node setup, which replaces this file when the program changes.\n";
 /// The files without which a node does not work well; the unit is first.
 const ESSENTIAL: [&str; 4] = [FILES[0].0, FILES[1].0, FILES[2].0, FILES[3].0];
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 12] = [
     ("systemd/system/kafka-node.service", include_str!("../../units/kafka-node.service")),
     ("tmpfiles.d/kafka-node.conf", include_str!("../../units/kafka-node.tmpfiles")),
     ("sysctl.d/00-kafka-node.conf", include_str!("../../config/kafka-node-maps.sysctl")),
@@ -32,6 +32,8 @@ const FILES: [(&str, &str); 10] = [
     ("systemd/system/kafka-node-reboot.timer", include_str!("../../units/kafka-node-reboot.timer")),
     ("systemd/system/kafka-node-reload.service", include_str!("../../units/kafka-node-reload.service")),
     ("systemd/system/kafka-node-reload.path", include_str!("../../units/kafka-node-reload.path")),
+    ("systemd/system/kafka-node-setup.socket", include_str!("../../units/kafka-node-setup.socket")),
+    ("systemd/system/kafka-node-setup@.service", include_str!("../../units/kafka-node-setup@.service")),
 ];
 const NEWER: (&str, &str) =
     ("systemd/system/kafka-node.service.d/+systemd-231.conf", include_str!("../../units/systemd-231.conf"));
@@ -91,6 +93,10 @@ impl Machine<'_> {
         }
         if self.root.at("/run/systemd/system").is_dir() {
             actions.push(Action::run(&["systemctl", "daemon-reload"]));
+            // A node that an older kafka-node has started runs without it.
+            let socket = "kafka-node-setup.socket";
+            let is_masked = self.root.at("/etc/systemd/system").join(socket).is_symlink();
+            actions.extend((!is_masked).then(|| Action::run(&["systemctl", "--no-block", "start", socket])));
         }
         let mut step = step(State::Change, "they are missing or outdated".to_owned()).actions(actions);
         step.warnings.push("the settings for the kernel and journald take effect at the next boot".to_owned());
@@ -121,6 +127,14 @@ impl Machine<'_> {
                 };
                 (SetupStep { warnings, ..step }, Some((uid, gid)))
             }
+        }
+    }
+
+    /// The uid and gid of the service.
+    pub(super) fn owner(&mut self) -> Result<(u32, u32), String> {
+        match self.account()? {
+            Account::Known { uid, gid, .. } => Ok((uid, gid)),
+            Account::Missing(_) => Err("the user or the group kafka does not exist".to_owned()),
         }
     }
 

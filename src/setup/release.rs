@@ -15,19 +15,16 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::checks::used_paths::{UsedPath, used_paths};
-use crate::cluster::watch::logins::keytabs;
-use crate::config::Config;
+use crate::checks::used_paths::UsedPath;
+use crate::jvm::home_paths::paths_in_home;
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::kafka_jar;
 use crate::machine::node_release::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
 use crate::plan::features::{may_change, suits_config};
-use crate::security::providers::provided;
 
 use super::Machine;
 use super::download::{Download, NO_CURL};
@@ -76,7 +73,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
         if let Some(wanted) = &request.release {
             return vec![switch_to(machine, wanted, link.as_deref())];
         }
-        if let Some(step) = follow_upgrade(machine, version.as_deref(), link.as_deref()) {
+        if let Some(step) = follow_upgrade(machine) {
             return vec![step];
         }
         let (state, detail) = match (version, link) {
@@ -139,7 +136,7 @@ pub(super) fn steps(machine: &mut Machine<'_>) -> Vec<SetupStep> {
 }
 
 /// A release that is unpacked already is not downloaded, so its files are not compared.
-fn download_step(machine: &Machine<'_>, download: &Download, target: &Path, unpacked: &Path) -> SetupStep {
+pub(super) fn download_step(machine: &Machine<'_>, download: &Download, target: &Path, unpacked: &Path) -> SetupStep {
     let (version, place, shown) = (&download.version, machine.root.at(unpacked), unpacked.display());
     let what = format!("Kafka {version} in {}", target.display());
     if release_in(&place).as_ref() == Some(version) {
@@ -174,7 +171,9 @@ fn install(machine: &Machine<'_>, new: &str, unpack: impl FnOnce(&Path, &Path) -
     let linked = (target != *home && !is_directory).then(|| match (&request.release, version) {
         (Some(wanted), _) if wanted != new => switch_to(machine, wanted, link.as_deref()),
         (Some(wanted), _) => forget_chosen(machine, wanted, safe_link_step(machine, link.as_deref(), &target)),
-        (None, Some(_)) => keep_link(link_step(home, link.as_deref(), &target), new),
+        (None, Some(_)) => follow_upgrade(machine)
+            .filter(|_| chosen(machine).is_some_and(|chosen| chosen.kafka == new))
+            .unwrap_or_else(|| keep_link(link_step(home, link.as_deref(), &target), new)),
         (None, None) => safe_link_step(machine, link.as_deref(), &target),
     });
     let ignored = request.release.as_deref().filter(|_| is_directory && !is_in_home);
@@ -234,17 +233,27 @@ fn chosen(machine: &Machine<'_>) -> Option<Release> {
     read_release(&fs::read(machine.root.at(chosen_file(machine.config))).ok()?)
 }
 
-/// Makes `[kafka] home` a link to the release that an upgrade has chosen, so that the tools in `bin` are those of that
-/// release. The old one stays beside it under its version, where `upgrade --back` finds it. `None` if there is nothing
-/// to do.
-fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>) -> Option<SetupStep> {
-    let (home, old) = (&machine.config.kafka.home, old?);
-    let chosen =
-        chosen(machine).filter(|it| it.kafka != old && it.phase().is_none_or(|phase| phase == MigrationPhase::Done))?;
-    let [target, aside] = [&chosen.kafka, old].map(|version| release_directory(home, version));
-    // A `home` with the version in its name is the place of that release. A vendor's `home` has other programs too.
-    let is_apaches = !is_of_packages(home) && machine.root.at(home).join("libs").is_dir();
-    if !machine.root.at(&target).is_dir() || aside == *home || !is_apaches {
+/// Makes `[kafka] home` a link to the release that an upgrade has chosen. `None` if there is nothing to do.
+fn follow_upgrade(machine: &Machine<'_>) -> Option<SetupStep> {
+    let chosen = chosen(machine).filter(|it| it.phase().is_none_or(|phase| phase == MigrationPhase::Done))?;
+    relink(machine, &chosen.kafka, &paths_in_home(machine.root, machine.config))
+}
+
+/// A `home` with the version in its name is the place of that release. A vendor's `home` has other programs too.
+pub(super) fn is_apaches(machine: &Machine<'_>) -> bool {
+    let home = &machine.config.kafka.home;
+    let is_versioned = in_home(machine).0.is_none_or(|old| release_directory(home, &old) == *home);
+    !is_versioned && !is_of_packages(home) && machine.root.at(home).join("libs").is_dir()
+}
+
+/// Makes `[kafka] home` a link to the release `new`, so that the tools in `bin` are those of that release. The old one
+/// stays beside it under its version, where `upgrade --back` finds it. `in_use` are the paths that would be lost.
+/// `None` if there is nothing to do.
+pub(super) fn relink(machine: &Machine<'_>, new: &str, in_use: &[(UsedPath, PathBuf)]) -> Option<SetupStep> {
+    let (home, (old, link)) = (&machine.config.kafka.home, in_home(machine));
+    let (old, link) = (old.filter(|old| old != new)?, link.as_deref());
+    let [target, aside] = [new, &old].map(|version| release_directory(home, version));
+    if !machine.root.at(&target).is_dir() || !is_apaches(machine) {
         return None;
     }
     let mut step = link_step(home, link, &target);
@@ -254,11 +263,11 @@ fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>)
             step.what.clone(),
             step.why.clone(),
             State::Left,
-            format!("the services run Kafka {}, but {why}", chosen.kafka),
+            format!("the services run Kafka {new}, but {why}"),
         ))
     };
     let has_aside = fs::symlink_metadata(machine.root.at(&aside)).is_ok();
-    if let Some((used, _)) = paths_in_home(machine).first() {
+    if let Some((used, _)) = in_use.first() {
         return left(format!("the configuration uses {}, so {} stays as it is", used.path.display(), home.display()));
     }
     let keep = match (link, has_aside) {
@@ -274,11 +283,8 @@ fn follow_upgrade(machine: &Machine<'_>, old: Option<&str>, link: Option<&Path>)
         (None, true) => return left(format!("{} is not a link, and {} exists too", home.display(), aside.display())),
     };
     step.actions.splice(..0, keep);
-    step.words = format!(
-        "kafka-node upgrade has switched this node to Kafka {}; Kafka {old} stays in {}",
-        chosen.kafka,
-        aside.display()
-    );
+    step.words =
+        format!("kafka-node upgrade has switched this node to Kafka {new}; Kafka {old} stays in {}", aside.display());
     Some(step)
 }
 
@@ -351,7 +357,8 @@ fn safe_link_step(machine: &Machine<'_>, current_target: Option<&Path>, target: 
         let is_data = used.written && !used.key.ends_with("jvm_options") && used.key != "[paths] log_dir";
         now.is_some() && if is_data { now != then } else { then.is_none() }
     };
-    let Some((used, _)) = paths_in_home(machine).into_iter().find(is_lost).filter(|_| step.state == State::Change)
+    let Some((used, _)) =
+        paths_in_home(machine.root, machine.config).into_iter().find(is_lost).filter(|_| step.state == State::Change)
     else {
         return step;
     };
@@ -360,44 +367,6 @@ fn safe_link_step(machine: &Machine<'_>, current_target: Option<&Path>, target: 
         "{key} uses {path}, which would stay behind in the old release: use kafka-node upgrade, which needs no link, or first move it out of {home}"
     );
     SetupStep::new(step.what, step.why, State::Cannot, detail)
-}
-
-/// The paths of the configuration that lead through `[kafka] home`, each with its part below it.
-fn paths_in_home(machine: &Machine<'_>) -> Vec<(UsedPath, PathBuf)> {
-    let each = used_paths(machine.config).into_iter().chain(other_files(machine.config)).filter_map(|used| {
-        let rest = below_home(machine, &used.path)?;
-        (used.written || !rest.as_os_str().is_empty()).then_some((used, rest))
-    });
-    each.collect()
-}
-
-/// The files that [`used_paths`] leaves out: those that a secret value or another file names, and kafka-node's own.
-fn other_files(config: &Config) -> Vec<UsedPath> {
-    let files: [(&str, Vec<PathBuf>); 5] = [
-        ("a Kerberos login", keytabs(config).into_iter().map(|keytab| keytab.path).collect()),
-        ("a config provider", provided(config).files.into_iter().map(|(path, _)| path).collect()),
-        ("a secret property", config.secrets.files.iter().map(|file| file.path.clone()).collect()),
-        ("[kafka] client.properties_file", config.kafka.client.properties_file.iter().cloned().collect()),
-        ("kafka-node", config.origin.paths().map(PathBuf::from).filter(|path| path.is_absolute()).collect()),
-    ];
-    let each = files.into_iter().flat_map(|(key, paths)| paths.into_iter().map(move |path| (key, path)));
-    each.map(|(key, path)| UsedPath { key: key.to_owned(), path, written: false, required: true }).collect()
-}
-
-/// Follows the links in `path` as the kernel does, until it reaches `[kafka] home`, and returns the rest.
-fn below_home(machine: &Machine<'_>, path: &Path) -> Option<PathBuf> {
-    const MOST_LINKS: usize = 40;
-    let inode = |path: &Path| fs::symlink_metadata(machine.root.at(path)).ok().map(|meta| (meta.dev(), meta.ino()));
-    let (home, mut path) = (inode(&machine.config.kafka.home)?, path.to_owned());
-    for _ in 0..MOST_LINKS {
-        let first = path.ancestors().filter(|it| inode(it) == Some(home) || machine.root.at(it).is_symlink()).last()?;
-        let rest = path.strip_prefix(first).ok()?;
-        if inode(first) == Some(home) {
-            return Some(rest.to_owned());
-        }
-        path = first.parent()?.join(fs::read_link(machine.root.at(first)).ok()?).join(rest);
-    }
-    None
 }
 
 /// Makes `home` a link to `target`.
@@ -526,7 +495,7 @@ fn contents(listing: &str) -> Result<(String, BTreeMap<String, u64>), String> {
         }
     }
     let jars = || files.keys().filter_map(|path| path.strip_prefix("libs/")).filter(|name| !name.contains('/'));
-    let help = "use the binary release, e.g. kafka_2.13-2.6.0.tgz";
+    let help = "use the binary release, or a version such as 4.4.0";
     let version = jars().find_map(kafka_jar).map(str::to_owned);
     let with_zookeeper = version.as_deref().and_then(|it| Version::of(it).major()).is_none_or(|major| major < 4);
     if with_zookeeper && !jars().any(|name| name.starts_with("zookeeper-") && name.ends_with(".jar")) {

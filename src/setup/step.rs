@@ -168,6 +168,16 @@ impl Machine<'_> {
     /// executed. Then all steps are checked again, and the results are stored in `planned`. The changes of a failed
     /// step remain, and the next setup continues from there.
     pub fn perform(&mut self, planned: &mut [SetupStep], report: &mut dyn FnMut(&str)) {
+        self.perform_and_check(planned, report, Machine::steps);
+    }
+
+    /// As [`Machine::perform`], for the steps that `find` has returned.
+    pub(super) fn perform_and_check(
+        &mut self,
+        planned: &mut [SetupStep],
+        report: &mut dyn FnMut(&str),
+        find: impl FnOnce(&mut Self) -> Vec<SetupStep>,
+    ) {
         for (number, step) in planned.iter_mut().enumerate().filter(|(_, step)| step.state == State::Change) {
             report(&format!("{:>2}. {}", number + 1, step.what));
             let done = step.actions.iter().try_for_each(|action| {
@@ -186,7 +196,7 @@ impl Machine<'_> {
             }
             step.result = Outcome::Changed;
         }
-        let now = self.steps();
+        let now = find(self);
         for step in planned.iter_mut().filter(|step| step.result == Outcome::Changed) {
             if let Some(still) = now.iter().find(|now| now.what == step.what && now.result == Outcome::NotDone) {
                 (step.result, step.error) =

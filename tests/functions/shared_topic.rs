@@ -140,7 +140,7 @@ fn report(node: usize) -> NodeReport {
 /// The documents that one `apply` with nothing to do writes: the question, each answer, and the end.
 fn one_apply() -> Vec<String> {
     let mut doc =
-        ApplyDoc { survey: Some(Survey { id: "19b6".to_owned(), reports: Vec::new() }), ..ApplyDoc::default() };
+        ApplyDoc { survey: Some(Survey { id: "19b6".to_owned(), ..Survey::default() }), ..ApplyDoc::default() };
     let mut texts = vec![doc.render()];
     for node in 1..=NODES {
         doc = doc.with_answer("19b6", &report(node));

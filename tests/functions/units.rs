@@ -6,10 +6,12 @@ use std::path::Path;
 /// The part of the service's unit that only later versions of systemd read.
 const LATER: &str = "systemd-231.conf";
 /// The units in addition to that of the service.
-const BESIDE: [&str; 5] = [
+const BESIDE: [&str; 7] = [
     "kafka-node-reboot.service",
     "kafka-node-reboot.path",
     "kafka-node-reboot.timer",
+    "kafka-node-setup.socket",
+    "kafka-node-setup@.service",
     "kafka-node-reload.path",
     "kafka-node-reload.service",
 ];
@@ -32,6 +34,10 @@ const fn path(name: &'static str, since: u16, reason: &'static str) -> Allowed {
     Allowed { section: "[Path]", name, since, reason }
 }
 
+const fn socket(name: &'static str, since: u16, reason: &'static str) -> Allowed {
+    Allowed { section: "[Socket]", name, since, reason }
+}
+
 const fn timer(name: &'static str, since: u16, reason: &'static str) -> Allowed {
     Allowed { section: "[Timer]", name, since, reason }
 }
@@ -46,9 +52,18 @@ const KNOWN_TO_219: &[Allowed] = &[
     unit_("Documentation", 0, "for people"),
     unit_("Wants", 0, "a wish, never a requirement"),
     unit_("After", 0, "order alone"),
+    unit_("DefaultDependencies", 0, "no: a socket need not precede sockets.target"),
+    socket("ListenStream", 0, "a path"),
+    socket("SocketUser", 214, "by name"),
+    socket("SocketMode", 0, "octal"),
+    socket("Accept", 0, "an instance of the template with the socket's name"),
+    socket("MaxConnections", 0, "more are refused"),
+    service("StandardInput", 0, "socket"),
+    service("StandardOutput", 0, "socket"),
+    service("StandardError", 0, "journal"),
     service("Type", 0, "notify; oneshot"),
     service("NotifyAccess", 0, "main"),
-    service("ExecStart", 0, "without a prefix"),
+    service("ExecStart", 0, "without a prefix, or with -"),
     service("ExecReload", 0, "with $MAINPID"),
     service("ExecStopPost", 0, "runs after a crash too; the sweep has a mark of its own of an intended stop"),
     service("EnvironmentFile", 0, "with the prefix -"),
@@ -279,6 +294,15 @@ fn a_refused_reload_fails_and_its_result_is_cleared_afterwards() {
         let output = std::process::Command::new("/bin/sh").args(["-c", &stub]).output().expect("a shell");
         assert_eq!((String::from_utf8_lossy(&output.stdout).as_ref(), output.status.success()), (expected, true));
     }
+}
+
+#[test]
+fn only_the_service_can_ask_the_root_unit_and_cannot_replace_its_socket() {
+    let [.., socket, _, _, _] = BESIDE;
+    let of = |name: &str| directives_of(socket).into_iter().find(|it| it.name == name).expect(name).value;
+    assert!(value_of("Wants").split(' ').any(|unit| unit == socket));
+    assert_eq!([of("SocketUser"), of("SocketMode")], [value_of("User"), "0600".to_owned()]);
+    assert_eq!(of("ListenStream"), "/run/kafka-node-setup.socket");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! `tests/sim/upgrade.rs` runs them together.
 
 mod releases;
+mod setup;
 
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::cluster::documents::workflow::Order;

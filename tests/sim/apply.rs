@@ -109,6 +109,25 @@ fn jobs() {
 }
 
 #[test]
+fn new_machines_join_behind_closed_firewalls_whatever_fails() {
+    let sets_up = |seed: &u64| match Schedule::new(World::new(*seed, REAL).with_firewalls()).run(None) {
+        Ok(counts) => counts.contains_key("setup"),
+        Err(Broken { invariant, seen }) => panic!("seed {seed} broke `{invariant}`\n{seen}"),
+    };
+    let number = scaled(200).max(10);
+    assert!((0..number).filter(sets_up).count() as u64 > number / 3);
+}
+
+#[test]
+fn no_node_sets_itself_up_while_one_would_drop_the_request() {
+    let has_new = |world: &World| world.machines.len() > world.old && world.machines.iter().all(|it| !it.is_dead);
+    let mut world = (0..).map(|seed| World::new(seed, REAL)).find(has_new).expect("a seed").with_firewalls();
+    world.release = "0.3.0";
+    let refusal = Schedule::new(world).apply_once().unwrap().expect_err("a refusal");
+    assert!(refusal.contains("not automatic") && refusal.contains("runs kafka-node 0.3.0"), "{refusal}");
+}
+
+#[test]
 fn a_job_is_refused_while_a_node_is_too_old_for_it() {
     let refusal = Schedule::new(World::new(0, REAL)).ask_for_a_job("0.3.0").unwrap();
     assert!(
@@ -205,8 +224,10 @@ fn caught_admitting_work_without_a_second_look() {
 #[test]
 fn commands_on_all_nodes_at_once_make_one_change_and_all_succeed() {
     for seed in 0..scaled(1000) {
-        let (changes, results) = Schedule::new(World::new(seed, REAL)).apply_everywhere().unwrap();
-        assert!(changes <= 1 && results.iter().all(Result::is_ok), "seed {seed}: {changes} changes, {results:#?}");
+        for world in [World::new(seed, REAL), World::new(seed, REAL).with_firewalls()] {
+            let (changes, results) = Schedule::new(world).apply_everywhere().unwrap();
+            assert!(changes <= 1 && results.iter().all(Result::is_ok), "seed {seed}: {changes} changes, {results:#?}");
+        }
     }
 }
 

@@ -95,7 +95,7 @@ impl Documents for World {
 }
 
 impl Site for &World {
-    async fn examine(&mut self) -> Result<NodeReport, String> {
+    async fn examine(&mut self, _: Option<&str>) -> Result<NodeReport, String> {
         panic!("this model has no survey")
     }
 

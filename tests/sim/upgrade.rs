@@ -22,6 +22,7 @@ use kafka_node_core::upgrade::stages::stage::Stage;
 use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node_core::upgrade::work::planning::{Known, Need, Request, Unplanned, Way, plan, start};
 use kafka_node_core::upgrade::work::tasks::Work;
+use kafka_node_core::workflow::setup::NodeSetup;
 
 const SCHEDULES: u64 = 3000;
 const EVENTS: u32 = 1200;
@@ -201,6 +202,7 @@ impl World {
             node: node.name.to_string(),
             runs: node.runs.clone(),
             ran_kafka_4: node.ran_kafka_4,
+            setup: NodeSetup { links: true, ..NodeSetup::default() },
             ..CheckAnswer::default()
         };
         loop {
@@ -210,6 +212,7 @@ impl World {
                 Err(Unplanned::Needs(Need::Answers(question))) => {
                     drop(known.answers.insert(question, self.nodes.iter().map(answer).collect()))
                 }
+                Err(Unplanned::Needs(Need::Setup(..))) => unreachable!("every node has all releases"),
                 Err(Unplanned::Needs(Need::Way)) => {
                     known.way = Some(Way { bridge: "3.9.1".to_owned(), cluster: "the-cluster".to_owned() })
                 }

@@ -51,7 +51,7 @@ fn serve(dir: &TempDir) -> (String, Receiver<String>) {
 }
 
 /// Runs a script, which must succeed, and returns its requests.
-fn requests_of(script: &str) -> Vec<String> {
+pub fn requests_of(script: &str) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a directory");
     for version in ["4.4.0", "4.3.0"] {
         release(dir.path(), version, |_| {});

@@ -15,6 +15,7 @@ mod monitoring;
 mod package;
 #[path = "../support/release.rs"]
 mod release;
+mod root_unit;
 mod setup;
 mod units;
 mod users;

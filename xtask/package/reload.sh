@@ -6,9 +6,11 @@ program() { readlink "/proc/$1/exe" 2>/dev/null || :; }
 pid=$(systemctl show --property=MainPID $unit 2>/dev/null) || :
 pid=${pid#MainPID=}
 [ "${pid:-0}" -gt 0 ] 2>/dev/null || exit 0
+# A node that an older package has started runs without this unit.
+timeout 60 systemctl --no-block start kafka-node-setup.socket >/dev/null 2>&1 || :
 case $(systemctl is-active $unit 2>/dev/null) in
 active | reloading)
-    # A node that an older package has started runs without this unit.
+    # The same for this one.
     timeout 60 systemctl start kafka-node-reload.path >/dev/null 2>&1 || :
     timeout 60 systemctl reload $unit || echo "kafka-node: systemctl reload did not succeed" >&2
     ;;

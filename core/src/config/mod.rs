@@ -67,8 +67,8 @@ pub(crate) use secret_files::FROM_FILE;
 pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets, unread, why_unread};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
-    KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, StopConfig, WatchdogConfig,
-    ZooKeeperConfig, pairs,
+    KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig, StopConfig,
+    WatchdogConfig, ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

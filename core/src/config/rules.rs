@@ -58,6 +58,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
         stop: tables.stop,
         reboot: tables.reboot,
         log: tables.log,
+        setup: tables.setup,
         http: tables.http,
         paths: tables.paths,
         secrets: super::Secrets::default(),

@@ -35,6 +35,7 @@ pub(super) struct Tables {
     pub watchdog: WatchdogConfig,
     pub stop: StopConfig,
     pub reboot: RebootConfig,
+    pub setup: SetupConfig,
     pub log: LogConfig,
     pub http: HttpConfig,
     pub paths: Paths,
@@ -135,6 +136,7 @@ pub struct Config {
     pub watchdog: WatchdogConfig,
     pub stop: StopConfig,
     pub reboot: RebootConfig,
+    pub setup: SetupConfig,
     pub log: LogConfig,
     pub http: HttpConfig,
     /// `{node}` is already replaced.
@@ -471,6 +473,13 @@ pub struct LogConfig {
     pub fold_after: u32,
     /// Also write the stock log files, under `log_dir`.
     pub files: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetupConfig {
+    /// The service may ask the root unit for steps of `kafka-node setup`.
+    pub automatic: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

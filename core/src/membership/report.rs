@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::Node;
 use crate::config::security::SecurityPhase;
 use crate::model::Role;
+use crate::workflow::setup::NodeSetup;
 
 use super::servers::ServerData;
 
@@ -52,6 +53,8 @@ pub struct NodeReport {
     pub removed_directories: Vec<String>,
     /// Why `kafka-node setup` must run on this node first.
     pub needs_setup: Vec<String>,
+    #[serde(skip_serializing_if = "NodeSetup::is_empty")]
+    pub setup: NodeSetup,
     /// The other nodes with a port that this node needs and that a firewall filters.
     pub blocked_by: Vec<String>,
     /// Why this node must not be reloaded or restarted with these files.

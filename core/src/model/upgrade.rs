@@ -160,4 +160,6 @@ pub enum WorkKind {
     Complete,
     /// Stop this node's controller, at the same time as the other nodes: the migration is aborted.
     Withdraw,
+    /// Point `[kafka] home` to the new release: the upgrade is done.
+    Link,
 }

@@ -15,6 +15,7 @@ use crate::membership::moves::{examine, observe_for_plan};
 use crate::membership::report::NodeReport;
 use crate::model::{Role, Version};
 use crate::report::ask;
+use crate::workflow::setup::SetupPlan;
 
 use super::begin::Planner;
 use super::document::ApplyDoc;
@@ -31,6 +32,7 @@ pub struct RealPlanner<'a> {
     pub config: &'a Config,
     pub store: &'a Store,
     pub tell: &'a dyn Fn(&str),
+    pub agrees_to: &'a dyn Fn(&SetupPlan) -> bool,
 }
 
 impl Planner for RealPlanner<'_> {
@@ -57,6 +59,10 @@ impl Planner for RealPlanner<'_> {
         planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
         // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".
         if planned.stages.is_empty() && !credentials.is_empty() { Err(planned.notes) } else { Ok(planned) }
+    }
+
+    fn agrees_to(&self, setup: &SetupPlan) -> bool {
+        (self.agrees_to)(setup)
     }
 
     fn wake_supervisor(&self) {

@@ -2,9 +2,11 @@
 //! them in a child process. `tasks` decides their order.
 //!
 //! Effects: the shared documents, brokers and controllers; the configuration files and those in `state_dir`; the
-//! control socket.
+//! control socket; the root unit.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::time::Duration;
 
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
@@ -27,12 +29,16 @@ use crate::plan::make;
 use crate::report::ask;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::Round;
+use crate::workflow::setup::{NodeSetup, RootUnit};
 use crate::workflow::worker::{self, Outcome};
 
 use super::document::{ApplyDoc, Change, EDITED};
 use super::servers;
 use super::tasks::{self, Action};
 use super::worker::{ApplyWorker, Site};
+
+/// Less than the command waits for the answer.
+const SETUP_LIMIT: Duration = Duration::from_secs(240);
 
 /// Does what is due for this node. `due` is the task for which the supervisor has waited.
 pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outcome, String> {
@@ -59,7 +65,11 @@ pub(super) struct RealSite<'a> {
 }
 
 impl Site for RealSite<'_> {
-    async fn examine(&mut self) -> Result<NodeReport, String> {
+    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String> {
+        if let Some(fingerprint) = sets_up {
+            let setup = self.set_up(fingerprint).await.unwrap_or_else(NodeSetup::failed);
+            return Ok(NodeReport { node: self.config.this_node().name.to_string(), setup, ..NodeReport::default() });
+        }
         let loaded = self.config.origin.config().map_err(|error| error.one_line().to_owned())?;
         Ok(examination::examine(&loaded).await)
     }
@@ -164,6 +174,13 @@ impl Site for RealSite<'_> {
 }
 
 impl RealSite<'_> {
+    async fn set_up(&self, fingerprint: &str) -> Result<NodeSetup, String> {
+        match files(self.config)? {
+            files if files.fingerprint != fingerprint => Err(EDITED.to_owned()),
+            files => RootUnit { running: self.config, files: &files }.run(None, SETUP_LIMIT).await,
+        }
+    }
+
     pub async fn lock_holder(&self, change: &Change) -> Result<Option<String>, String> {
         let lock = self.store.read_lock(REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
         let holder = lock.holders.into_iter().find(|holder| change.workers.contains(&holder.node));

@@ -1,6 +1,6 @@
 //! This node's answer to the question whether it can run a release of Kafka.
 //!
-//! Effects: runs Java, asks this node's supervisor, connects to other nodes.
+//! Effects: runs Java, asks this node's supervisor and the root unit, connects to other nodes.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -21,26 +21,41 @@ use crate::report::ask;
 use crate::report::status::jvms;
 use crate::upgrade::kraft::{inventory, logins, secured};
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
+use crate::workflow::setup::{NodeSetup, RootUnit};
 
 use super::next_release::{ReleaseReport, examine};
 
 /// Time limit for a port on another node.
 const PORT: Duration = Duration::from_secs(3);
+/// Less than the time of a child process. The next child waits for the same download.
+const DOWNLOAD: Duration = Duration::from_secs(780);
 
 /// `config` is what runs, and `planned` the configuration of the next start.
 pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> Result<CheckAnswer, String> {
     let (own, asked) = (planned.clone(), check.clone());
     let mut answer = spawn_blocking(move || answer_by_files(&own, &asked)).await.map_err(|error| error.to_string())?;
+    let files = load_in_phase(&planned.origin.source());
+    if let Ok(files) = &files {
+        answer.setup = RootUnit { running: config, files }.list(Some(&check.kafka)).await;
+    }
     if check.cluster.is_some() {
         answer.remarks.extend(secured::remark(config).map(str::to_owned));
         // The port of the controllers may be new in the files.
-        let files = load_in_phase(&planned.origin.source());
         answer.problems.extend(unreachable_controllers(files.as_ref().unwrap_or(config)).await);
         if answer.problems.is_empty() && secured::is_before_controllers(config) {
             answer.problems.extend(inventory::check_comparable(config, CLUSTER_TIMEOUT).await.err());
         }
     }
     Ok(answer)
+}
+
+/// Lets the root unit set this node up for Kafka `version`. Fails if it has not finished yet.
+pub async fn set_up(config: &Config, version: &str) -> Result<CheckAnswer, String> {
+    let setup = match load_in_phase(&config.origin.source()) {
+        Ok(files) => RootUnit { running: config, files: &files }.run(Some(version), DOWNLOAD).await?,
+        Err(error) => NodeSetup::failed(error.one_line()),
+    };
+    Ok(CheckAnswer { node: config.this_node().name.to_string(), setup, ..CheckAnswer::default() })
 }
 
 /// As [`answer_for`], for the configuration files as they are now: each restart of the upgrade reads them.
@@ -85,6 +100,7 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
         remarks: report.remarks,
         files: report.files,
         quorum,
+        setup: NodeSetup::default(),
     }
 }
 
@@ -161,7 +177,7 @@ mod tests {
         let (config, bridge) = (node(root), bridge.map(str::to_owned));
         let migration = Some(Migration { phase, cluster: "orders".to_owned(), bridge });
         save(&config, &Release { kafka: "4.3.1".to_owned(), protocol: None, migration }).expect("saved");
-        let check = ReleaseCheck { id: "a".to_owned(), kafka: "4.4.0".to_owned(), cluster: None, answers: Vec::new() };
+        let check = ReleaseCheck { id: "a".to_owned(), kafka: "4.4.0".to_owned(), ..ReleaseCheck::default() };
         answer_for(&in_phase(config).expect("valid"), &check)
     }
 

@@ -9,7 +9,7 @@ use crate::cluster::documents::identity::{new_id, wall_clock};
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
-use crate::config::Config;
+use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Version;
@@ -19,18 +19,23 @@ use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::stages::order::stopping_node;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
-use crate::workflow::{CommandError, LongWork, exclusion, orders, question};
+use crate::workflow::setup::{SetupPlan, failures, with_old_node};
+use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::features::of_cluster;
 use super::planning::{Known, Need, Planned, Question, Request, Unplanned, Way, plan, start};
 
 /// How long the nodes may take to check themselves. A node that is just being restarted answers when it is back.
 const CHECK_LIMIT: Duration = Duration::from_secs(300);
+/// As long as the root unit lets a download take.
+const SETUP_LIMIT: Duration = Duration::from_secs(7200);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The person who runs the command.
 pub(crate) trait Operator {
     fn tell(&self, text: &str);
+    /// Shows the steps that come before the plan. Returns whether they may be carried out.
+    fn agrees_to(&self, setup: &SetupPlan) -> bool;
     /// Whether the upgrade that was just shown may start.
     fn agrees(&self) -> bool;
     /// Returns when the operator interrupts the command.
@@ -43,6 +48,8 @@ pub enum Begun {
     Started,
     NothingToDo,
     DryRun,
+    /// The nodes have to set themselves up first, and the operator has not agreed.
+    NotSetUp,
 }
 
 pub struct Command<'a, O> {
@@ -95,11 +102,11 @@ impl<O: Operator> Command<'_, O> {
                 self.order(Order::Abort).await?;
                 self.operator.tell(&format!("aborted the upgrade to Kafka {to}, which had not changed any node"));
             }
-            Err(_) if was_running => match self.order(Order::Resume { agrees: false }).await {
+            Ok(Begun::NotSetUp) | Err(_) if was_running => match self.order(Order::Resume { agrees: false }).await {
                 Ok(()) => self.operator.tell(&format!("the upgrade to Kafka {to} continues")),
                 Err(error) => self.operator.tell(&format!("the upgrade to Kafka {to} is still paused: {error}")),
             },
-            Ok(Begun::Started | Begun::DryRun) | Err(_) => {}
+            Ok(Begun::Started | Begun::DryRun | Begun::NotSetUp) | Err(_) => {}
         }
         begun
     }
@@ -115,6 +122,9 @@ impl<O: Operator> Command<'_, O> {
             match plan(request, &known) {
                 Ok(planned) => break planned,
                 Err(Unplanned::Refused(refusal)) => return Err(refusal.into()),
+                Err(Unplanned::Needs(Need::Setup(plan, _))) if !self.operator.agrees_to(&plan) => {
+                    return Ok(Begun::NotSetUp);
+                }
                 Err(Unplanned::Needs(need)) => self.find_out(need, request, &mut known).await?,
             }
         };
@@ -142,8 +152,18 @@ impl<O: Operator> Command<'_, O> {
     async fn find_out(&self, need: Need, request: &Request, known: &mut Known) -> Result<(), CommandError> {
         match need {
             Need::Answers(question) => {
-                let answers = self.ask_nodes(&question).await?;
+                let mut answers = self.ask_nodes(&question).await?;
+                if let Some(setup) = self.store.online().await.ok().as_deref().and_then(with_old_node) {
+                    answers.iter_mut().for_each(|answer| answer.setup.clone_from(&setup));
+                }
                 known.answers.insert(question, answers);
+            }
+            Need::Setup(plan, questions) => {
+                for question in &questions {
+                    self.set_up(&plan, &question.kafka).await?;
+                }
+                known.answers.clear();
+                known.is_set_up = true;
             }
             Need::Way => known.way = Some(self.way(request.version(known)?).await?),
             Need::Settings => {
@@ -164,12 +184,7 @@ impl<O: Operator> Command<'_, O> {
             let reason = "kafka-node cannot migrate a cluster whose ZooKeeper runs elsewhere ([zookeeper] connect); stay on Kafka 3.9 or older";
             return Err(refuse(reason).into());
         }
-        let bridge = bridge_version(config).ok_or_else(|| {
-            refuse(
-                "only Kafka 3.9 can migrate from ZooKeeper, but Kafka 3.9 is not unpacked on this node\n  \
-                 help: unpack Kafka 3.9 on every node, as root: kafka-node setup --kafka 3.9.1",
-            )
-        })?;
+        let bridge = bridge_version(config).unwrap_or_else(|| ZOOKEEPER_RELEASE.to_owned());
         if secured::is_before_controllers(config) && secured::is_secured(config) {
             let online = self.store.presences(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
             if let Some(old) = online.iter().flatten().find(|it| Version::of(&it.seen.version) < Version::new(&[0, 4]))
@@ -209,7 +224,7 @@ impl<O: Operator> Command<'_, O> {
     async fn ask_nodes(&self, Question { kafka, cluster }: &Question) -> Result<Vec<CheckAnswer>, CommandError> {
         let pose = |doc: &UpgradeDoc, id: &str| {
             let (id, kafka, cluster) = (id.to_owned(), kafka.clone(), cluster.clone());
-            UpgradeDoc { check: Some(ReleaseCheck { id, kafka, cluster, answers: Vec::new() }), ..doc.clone() }
+            UpgradeDoc { check: Some(ReleaseCheck { id, kafka, cluster, ..ReleaseCheck::default() }), ..doc.clone() }
         };
         self.operator.tell(&format!("every node checks whether it can run Kafka {kafka}"));
         let mut told = Vec::new();
@@ -232,6 +247,40 @@ impl<O: Operator> Command<'_, O> {
         self.unless_interrupted(question::ask(self.store, CHECK_LIMIT, pose, judge))
             .await?
             .map_err(CommandError::Failed)
+    }
+
+    /// Waits until the nodes of `plan` have set themselves up for this version of Kafka.
+    async fn set_up(&self, plan: &SetupPlan, kafka: &str) -> Result<(), CommandError> {
+        let pose = |doc: &UpgradeDoc, id: &str| {
+            let check =
+                ReleaseCheck { id: id.to_owned(), kafka: kafka.to_owned(), sets_up: true, ..Default::default() };
+            UpgradeDoc { check: Some(check), ..doc.clone() }
+        };
+        let (mut told, mut patience) = (String::new(), Deadline::after(CHECK_LIMIT));
+        let judge = async |_: &UpgradeDoc, answers: &[CheckAnswer]| {
+            let failures = failures(answers.iter().map(|answer| (answer.node.as_str(), &answer.setup)));
+            let nodes = self.config.nodes.iter().map(|node| node.name.as_str());
+            let busy: Vec<&str> = nodes.filter(|it| plan.has(it) && answers.iter().all(|a| a.node != *it)).collect();
+            if busy.is_empty() || !failures.is_empty() {
+                return Ok(failures);
+            }
+            let online = self.store.online().await.unwrap_or_default();
+            match busy.iter().find(|node| online.iter().all(|it| it.node.as_str() != **node)) {
+                Some(node) if patience.is_over() => return Ok(vec![format!("kafka-node no longer runs on {node}")]),
+                Some(_) => {}
+                None => patience = Deadline::after(CHECK_LIMIT),
+            }
+            let text = format!("waiting for {} to be set up for Kafka {kafka}", busy.join(", "));
+            if told != text {
+                self.operator.tell(&text);
+                told = text;
+            }
+            Err(format!("gave up {told}\n  help: run there: journalctl -u 'kafka-node-setup@*'"))
+        };
+        match self.unless_interrupted(question::ask(self.store, SETUP_LIMIT, pose, judge)).await? {
+            obstacles if obstacles.is_empty() => Ok(()),
+            obstacles => Err(Refusal::Obstacles { to: kafka.to_owned(), obstacles }.into()),
+        }
     }
 
     /// Why waiting for these nodes is pointless: their kafka-node is too old to know the question.

@@ -1,6 +1,6 @@
 //! Carries out what `tasks` has decided for this node. The supervisor runs it in a child process.
 //!
-//! Effects: ZooKeeper, brokers, controllers, Java processes, files in `state_dir` and `cache_dir`.
+//! Effects: ZooKeeper, brokers, controllers, Java processes, files in `state_dir` and `cache_dir`; the root unit.
 
 use std::time::Duration;
 
@@ -14,17 +14,22 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{ClusterKind, Config};
-use crate::machine::node_config::in_phase;
+use crate::machine::deadline::poll_forever;
+use crate::machine::host::release_in;
+use crate::machine::node_config::{in_phase, load_in_phase};
+use crate::machine::node_release::chosen_release;
 use crate::model::{NodeName, WorkKind, WorkTask};
 use crate::upgrade::kraft::{copies, inventory, proofs};
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::link::Link;
 use crate::upgrade::stages::release_check::CheckAnswer;
 use crate::upgrade::stages::step::{Change, Proof, Task};
 use crate::workflow::LongWork;
+use crate::workflow::setup::RootUnit;
 use crate::workflow::worker::{self, Outcome, Turn, Worker};
 
-use super::answer::answer;
+use super::answer::{answer, set_up};
 use super::choose::choose;
 use super::features::raise;
 use super::next_release::prepare;
@@ -32,6 +37,7 @@ use super::tasks::{Obsolete, Work};
 
 /// Timeout of one broker.
 const BROKER: Duration = Duration::from_secs(3);
+const QUESTION_PAUSE: Duration = Duration::from_secs(10);
 
 /// Why a task was not done.
 enum TaskError {
@@ -87,7 +93,18 @@ impl Worker for UpgradeWorker<'_> {
     type Doc = UpgradeDoc;
 
     async fn answer(&mut self, doc: &UpgradeDoc) -> Result<CheckAnswer, String> {
-        answer(self.config, self.planned, doc.check.as_ref().ok_or("the question was withdrawn")?).await
+        const WITHDRAWN: &str = "the question was withdrawn";
+        let check = doc.check.as_ref().ok_or(WITHDRAWN)?;
+        if !check.sets_up {
+            return answer(self.config, self.planned, check).await;
+        }
+        // A long download must not keep this node from the next question.
+        let is_other = |now: UpgradeDoc| now.check.is_none_or(|now| !now.sets_up || now.kafka != check.kafka);
+        let replaced = async || self.store.read(REQUEST_TIMEOUT).await.is_ok_and(is_other).then_some(());
+        tokio::select! {
+            answer = set_up(self.config, &check.kafka) => answer,
+            () = poll_forever(QUESTION_PAUSE, replaced) => Err(format!("{WITHDRAWN}, but the setup continues")),
+        }
     }
 
     fn is_for_all(&self, _: &UpgradeDoc, _: Option<&RollDoc>, task: &WorkTask) -> bool {
@@ -152,6 +169,10 @@ impl UpgradeWorker<'_> {
                     vec![format!("kafka-node could not create the class data archives for the new Kafka version; the upgrade continues, but the services will start more slowly: {error}")]
                 }));
             }
+            Task::Link => {
+                let link = self.link(&work.upgrade.to.kafka).await?.map_or(Link::Done, Link::Failed);
+                store.edit(REQUEST_TIMEOUT, |doc| Ok(work.linked(doc, &link))).await?;
+            }
             Task::Choose(release) => {
                 let chosen = choose(config, Some(release.clone())).await;
                 chosen.map_err(|error| format!("cannot save which Kafka release this node will run: {error}"))?;
@@ -171,6 +192,16 @@ impl UpgradeWorker<'_> {
             Task::MoveDocuments => store.move_to_topic(CLUSTER_TIMEOUT).await?,
         }
         Ok(())
+    }
+
+    /// Returns why the link stays as it is.
+    async fn link(&self, kafka: &str) -> Result<Option<String>, String> {
+        let files = load_in_phase(&self.planned.origin.source()).map_err(|error| error.one_line().to_owned())?;
+        // The node may have been down for long, and an operator may have given it another release.
+        match chosen_release(&files).map(|chosen| chosen.kafka).or_else(|| release_in(&files.kafka.home)) {
+            Some(own) if own == kafka => RootUnit { running: self.config, files: &files }.link(kafka).await,
+            Some(_) | None => Ok(Some("the node runs another release by now".to_owned())),
+        }
     }
 
     async fn prove(&mut self, work: &Work, proof: &Proof) -> Result<(), TaskError> {

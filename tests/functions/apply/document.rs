@@ -72,7 +72,7 @@ fn waits(change: &Change) -> [Option<u64>; 4] {
 
 #[test]
 fn a_node_has_the_question_as_its_task_until_it_has_answered() {
-    let asked = ApplyDoc { survey: Some(Survey { id: "q1".to_owned(), reports: Vec::new() }), ..ApplyDoc::default() };
+    let asked = ApplyDoc { survey: Some(Survey { id: "q1".to_owned(), ..Survey::default() }), ..ApplyDoc::default() };
     let report = NodeReport { node: "n1".to_owned(), ..NodeReport::default() };
     let task = |doc: &ApplyDoc, name| doc.seen_by(&node(name), None)?.task.map(|task| task.work);
     let answered = asked.with_answer("q1", &report);

@@ -28,6 +28,8 @@ mod jobs;
 mod securing;
 #[path = "planning/servers.rs"]
 mod servers;
+#[path = "planning/setup.rs"]
+mod setup;
 
 const ZOOKEEPER: &str = "";
 const STATIC: &str = "[cluster]\nid = \"MkU3OEVBNTcwNTJENDM2Qg\"\n";

@@ -8,6 +8,7 @@ use kafka_node::membership::examination::examine;
 use kafka_node::membership::report::NodeReport;
 use kafka_node::membership::servers::ServerData;
 use kafka_node::model::Role;
+use kafka_node::workflow::setup::NodeSetup;
 
 use crate::node::Node;
 
@@ -98,6 +99,10 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
         ids: [(Role::ZooKeeper, 142)].into(),
         server_data: Some(ServerData::Empty),
         had_replicas: Some(false),
+        setup: NodeSetup::impossible(format!(
+            "kafka-node-setup.socket does not listen at {}-setup.socket",
+            loaded.paths.runtime_dir.display()
+        )),
         ..NodeReport::default()
     };
     assert_eq!(report(&loaded), unchanged);

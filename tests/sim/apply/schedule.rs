@@ -92,6 +92,12 @@ impl Schedule {
         Ok([same, self.finish(Kind::Automation, None)?])
     }
 
+    /// The result of one `apply`, without any fault.
+    pub fn apply_once(mut self) -> Result<Result<bool, String>, Broken> {
+        self.world.borrow_mut().calm_down();
+        self.finish(Kind::Command, None)
+    }
+
     /// Runs one command on the first node to its end.
     fn finish(&mut self, kind: Kind, job: Option<Job>) -> Result<Result<bool, String>, Broken> {
         let mut command = apply(&self.world, 0, kind, &Request { job, ..Request::default() });

@@ -15,6 +15,7 @@ use kafka_node_core::membership::voters::step::Request;
 use kafka_node_core::model::NodeName;
 use kafka_node_core::model::settings::{Alteration, Resource};
 use kafka_node_core::workflow::Round;
+use kafka_node_core::workflow::setup::{NodeSetup, SetupPlan};
 use kafka_node_core::workflow::worker::Outcome;
 
 use crate::invariants::{Broken, hold};
@@ -25,9 +26,15 @@ use super::process::Link;
 use super::world::{World, name};
 
 impl Site for Link {
-    async fn examine(&mut self) -> Result<NodeReport, String> {
+    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String> {
         self.step().await;
-        Ok(self.world.borrow().report(self.node))
+        let mut world = self.world.borrow_mut();
+        let Some(fingerprint) = sets_up else { return Ok(world.report(self.node)) };
+        let is_planned = world.config.fingerprint == fingerprint;
+        world.machines[self.node].is_closed &= !is_planned;
+        world.note("setup", |_| name(self.node).to_string());
+        let setup = if is_planned { NodeSetup::default() } else { NodeSetup::failed(EDITED) };
+        Ok(NodeReport { node: name(self.node).to_string(), setup, ..NodeReport::default() })
     }
 
     async fn look(
@@ -157,6 +164,10 @@ impl Planner for Link {
         doc: ApplyDoc,
     ) -> Result<Planned, Vec<String>> {
         self.request(|world| Ok(world.plan(request, reports, doc))).await.map_err(|error| vec![error])?
+    }
+
+    fn agrees_to(&self, _: &SetupPlan) -> bool {
+        true
     }
 
     fn wake_supervisor(&self) {}

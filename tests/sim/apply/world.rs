@@ -20,6 +20,7 @@ use kafka_node_core::plan::log_dirs::{Removed, for_start};
 use kafka_node_core::supervisor::Change;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::workflow::LongWork;
+use kafka_node_core::workflow::setup::NodeSetup;
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
@@ -73,6 +74,8 @@ pub struct Machine {
     pub had_replicas: bool,
     /// Counts the starts of its supervisor. A child process does not outlive the machine.
     pub boots: u32,
+    /// Its firewall keeps the new machines from the cluster.
+    pub is_closed: bool,
 }
 
 pub struct World {
@@ -147,6 +150,7 @@ impl World {
                 last_ready: (kafka && node < old).then_some(before.value),
                 had_replicas: false,
                 boots: 0,
+                is_closed: false,
             });
         }
         (0..3).for_each(|_| cluster.create_topic(&mut rng));
@@ -188,6 +192,13 @@ impl World {
             world.edit_at_random();
         }
         world
+    }
+
+    /// The old machines admit no new one until they have set themselves up.
+    pub fn with_firewalls(mut self) -> World {
+        let has_new = self.machines.len() > self.old;
+        self.machines[..self.old].iter_mut().for_each(|machine| machine.is_closed = has_new && !machine.is_dead);
+        self
     }
 
     /// One second of the machines and of Kafka.
@@ -318,6 +329,9 @@ impl World {
     }
 
     fn boot(&mut self, node: usize) {
+        if node >= self.old && self.machines.iter().any(|machine| machine.is_closed) {
+            return;
+        }
         let (machine, servers) = (&mut self.machines[node], &mut self.cluster.nodes[node]);
         machine.has_left &= self.files.entries[node].leaves;
         let is_off = machine.is_dead || machine.has_left || self.now < machine.boots_at;
@@ -418,6 +432,10 @@ impl World {
             kafka: "4.4.0".to_owned(),
             restarts: restart.into_iter().collect(),
             removed_directories: is_removed.then(|| SECOND.to_owned()).into_iter().collect(),
+            setup: NodeSetup {
+                steps: Vec::from_iter(machine.is_closed.then(|| "open".to_owned())),
+                ..NodeSetup::default()
+            },
             ..NodeReport::default()
         }
     }

@@ -3,6 +3,7 @@
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
+use kafka_node_core::upgrade::stages::link::Link;
 use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node_core::upgrade::work::tasks::Work;
 
@@ -62,6 +63,10 @@ impl World {
                 );
                 (self.nodes[at].runs, self.nodes[at].chosen) = (release.clone(), release.clone());
                 self.note_controllers();
+            }
+            Task::Link => {
+                self.require(self.nodes[at].runs == work.upgrade.to, "a link changed before its node had the release");
+                self.doc = work.linked(&self.doc, &Link::Done);
             }
             Task::CarrySettings { .. } => {}
             Task::RaiseFeatures(kafka) => {

@@ -1,8 +1,9 @@
-//! How `kafka-node apply` gets from the files to a stored change: it asks all nodes, plans, and starts the change or
-//! joins the one in progress. Any number of commands may do that at the same time.
+//! How `kafka-node apply` gets from the files to a stored change: it asks all nodes, lets them set themselves up, plans,
+//! and starts the change or joins the one in progress. Any number of commands may do that at the same time.
 //!
 //! Effects: through `Documents` and the `Planner`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cluster::documents::presence::OnlineNode;
@@ -13,10 +14,12 @@ use crate::membership::placement::Job;
 use crate::membership::report::NodeReport;
 use crate::model::{Presence, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
+use crate::workflow::setup::{SetupPlan, failures, with_old_node};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
-use super::planning::{Planned, Request};
+use super::planning::{Planned, Request, broker_down};
+use super::setup;
 use super::stage::Stage;
 use super::succession::{Succession, behind_job, succession};
 
@@ -24,14 +27,23 @@ use super::succession::{Succession, behind_job, succession};
 const SURVEY_LIMIT: Duration = Duration::from_secs(90);
 /// The operator learns after this time which nodes have not answered.
 const SURVEY_PATIENCE: Duration = Duration::from_secs(20);
-const SILENT: &str = "start it, and see kafka-node why there. For a new node, first run kafka-node setup on the others, \
-                      which opens their firewalls. To remove a dead machine, set leaves = true in its [[node]]";
+/// The firewall of a node takes a second for each rule.
+const SETUP_LIMIT: Duration = Duration::from_secs(300);
+/// The question of another command can replace that for the setup, so it may take several.
+const MOST_SETUPS: u32 = 5;
+/// How long a new broker may take to register.
+const BROKER_LIMIT: Duration = Duration::from_secs(180);
+const BROKER_PAUSE: Duration = Duration::from_secs(3);
+const SILENT: &str = "start it, and see kafka-node why there. The firewalls of the others must admit a new node. To \
+                      remove a dead machine, set leaves = true in its [[node]]";
 
 /// What a command does outside the shared documents.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Planner {
     /// Finds out what `planning` needs besides the `reports`, and plans. The error has each reason for a refusal.
     async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc) -> Result<Planned, Vec<String>>;
+    /// Shows the steps that come before the plan. Returns whether they may be carried out.
+    fn agrees_to(&self, setup: &SetupPlan) -> bool;
     /// Lets the supervisor of this node read the documents now.
     fn wake_supervisor(&self);
     fn tell(&self, text: &str);
@@ -52,6 +64,19 @@ pub enum Comparison {
     /// Nothing differs, but this job is not finished, and has this state.
     BehindJob(Job, RollState),
     Planned(Planned, Box<ApplyDoc>),
+    /// The nodes have to set themselves up first, and the operator has not agreed.
+    NotSetUp,
+}
+
+/// What the nodes have answered.
+enum Surveyed {
+    /// The reports of all nodes, except dead ones that leave.
+    Reports(Vec<NodeReport>),
+    NeedsSetup(SetupPlan),
+    /// Another command has let them set themselves up.
+    SetUp,
+    /// The change is no longer that of before the question.
+    Overtaken,
 }
 
 impl Comparison {
@@ -75,17 +100,35 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     pub async fn compare(&self, request: &Request, retries: bool) -> Result<Comparison, CommandError> {
         let read = async || self.documents.read_with_roll::<ApplyDoc>().await.map_err(CommandError::unavailable);
         let (fingerprint, job) = (&self.config.fingerprint, request.job.as_ref());
+        let (mut setups, mut awaits_brokers) = (0, None);
         loop {
             let (before, roll) = read().await?;
-            match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
+            let may_set_up = match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
                 (Succession::Yields, _) if !request.fill.is_empty() => {
                     return Err(refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]));
                 }
                 (Succession::Joins, Some(last)) => return Ok(Comparison::joining(last, roll.as_ref())),
                 (Succession::Refused(error), _) => return Err(error),
-                _ => {}
-            }
-            let Some(reports) = self.survey(&before, job).await? else { continue };
+                (Succession::Plans | Succession::IfCorrected, _) => job.is_none() && setups < MOST_SETUPS,
+                _ => false,
+            };
+            let reports = match self.survey(&before, job, may_set_up).await? {
+                Surveyed::Reports(reports) => reports,
+                Surveyed::NeedsSetup(plan) => {
+                    self.check_no_upgrade().await?;
+                    if !self.planner.agrees_to(&plan) {
+                        return Ok(Comparison::NotSetUp);
+                    }
+                    self.set_up(&plan).await?;
+                    (setups, awaits_brokers) = (setups + 1, Some(self.documents.now() + BROKER_LIMIT));
+                    continue;
+                }
+                Surveyed::SetUp => {
+                    awaits_brokers = Some(self.documents.now() + BROKER_LIMIT);
+                    continue;
+                }
+                Surveyed::Overtaken => continue,
+            };
             let (doc, roll) = read().await?;
             if !doc.has_same_change(&before) {
                 continue;
@@ -101,11 +144,24 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             let running = doc.change.as_ref().filter(|_| succession == Succession::Yields);
             // The planner would take the moves of the job for those of an aborted change.
             let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
+            let new = BTreeSet::from_iter(reports.iter().flat_map(|it| &it.new_nodes).map(|it| broker_down(it)));
             let planned = match self.planner.plan(request, reports, known).await {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
                 Err(_) if !read().await?.0.has_same_change(&before) => continue,
-                Err(reasons) => return Err(refused(job, &reasons)),
+                Err(reasons) => {
+                    // A supervisor answers before its broker has registered.
+                    if reasons.iter().any(|reason| new.contains(reason)) {
+                        awaits_brokers.get_or_insert(self.documents.now() + BROKER_LIMIT);
+                    }
+                    let is_down = |node: &Node| reasons.contains(&broker_down(node.name.as_str()));
+                    if !self.config.nodes.iter().any(is_down) || awaits_brokers < Some(self.documents.now()) {
+                        return Err(refused(job, &reasons));
+                    }
+                    self.planner.tell("waiting for all brokers to run");
+                    self.documents.pause(BROKER_PAUSE).await;
+                    continue;
+                }
             };
             if let Some((running, state)) = running.and_then(|last| Some((last.job()?, &last.flow.state))) {
                 let Some((stage, _)) = planned.stages.first() else {
@@ -124,10 +180,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                         &[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)],
                     ));
                 }
-                if self.config.phase().is_some() {
-                    return Err(exclusion::excluded::<UpgradeDoc>());
-                }
-                exclusion::check::<UpgradeDoc>(self.documents).await?;
+                self.check_no_upgrade().await?;
             }
             return Ok(Comparison::Planned(planned, Box::new(doc)));
         }
@@ -181,19 +234,46 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
         orders::give(self.documents, order, &self.by, ordered).await.inspect(|()| self.planner.wake_supervisor())
     }
 
-    /// The answers of all nodes, except dead ones that leave. `None` if the change is no longer that of `before`.
-    async fn survey(&self, before: &ApplyDoc, job: Option<&Job>) -> Result<Option<Vec<NodeReport>>, CommandError> {
-        let pose = |doc: &ApplyDoc, id: &str| ApplyDoc {
-            survey: Some(Survey { id: id.to_owned(), reports: Vec::new() }),
-            ..doc.clone()
+    async fn check_no_upgrade(&self) -> Result<(), CommandError> {
+        if self.config.phase().is_some() {
+            return Err(exclusion::excluded::<UpgradeDoc>());
+        }
+        exclusion::check::<UpgradeDoc>(self.documents).await
+    }
+
+    /// Returns when the nodes of `plan` have answered. If another command has replaced the question, they may have done
+    /// nothing.
+    async fn set_up(&self, plan: &SetupPlan) -> Result<(), CommandError> {
+        let mut is_first = true;
+        let judge = async |_: &ApplyDoc, reports: &[NodeReport]| {
+            if std::mem::take(&mut is_first) {
+                self.planner.wake_supervisor();
+            }
+            let mut nodes = self.config.nodes.iter().map(|node| node.name.as_str());
+            match nodes.find(|node| plan.has(node) && reports.iter().all(|report| report.node != *node)) {
+                Some(node) => Err(format!("{node} has not finished its setup: see journalctl -t kafka-node there")),
+                None => Ok(failures(setup::of_nodes(reports))),
+            }
         };
+        let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, Some(&self.config.fingerprint));
+        match question::ask(self.documents, SETUP_LIMIT, pose, judge).await? {
+            failures if failures.is_empty() => {
+                self.planner.tell("every node compares its configuration again");
+                Ok(())
+            }
+            failures => Err(refused(None, &failures)),
+        }
+    }
+
+    async fn survey(&self, before: &ApplyDoc, job: Option<&Job>, may_set_up: bool) -> Result<Surveyed, CommandError> {
+        let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, None);
         let (mut is_first, mut patience) = (true, Some(self.documents.now() + SURVEY_PATIENCE));
         let judge = async |doc: &ApplyDoc, reports: &[NodeReport]| {
             if std::mem::take(&mut is_first) {
                 self.planner.wake_supervisor();
             }
             if !doc.has_same_change(before) {
-                return Ok(Ok(None));
+                return Ok(Ok(Surveyed::Overtaken));
             }
             let online = self.documents.online().await.map_err(|error| error.to_string())?;
             let is_old = |it: &&OnlineNode| Version::of(&it.seen.version) < Version::new(&[0, 4]);
@@ -204,17 +284,47 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 )));
             }
             let silent = match silent(self.config, reports, &online) {
-                Ok(silent) if silent.is_empty() => return Ok(Ok(Some(sorted(self.config, reports)))),
-                Ok(silent) => silent.join(", "),
+                Ok(silent) => silent,
                 Err(reason) => return Ok(Err(reason)),
             };
+            // A new node may be unable to answer before the others have opened their firewalls.
+            let is_new = |node: &&str| online.iter().all(|it| it.node.as_str() != *node);
+            // These answers are no reports. A new question now would keep the other nodes from their setup.
+            if doc.survey.as_ref().is_some_and(|survey| survey.sets_up.is_some()) {
+                let busy =
+                    || refused(job, &["another kafka-node apply still sets up the nodes".to_owned()]).to_string();
+                return silent.iter().all(is_new).then_some(Ok(Surveyed::SetUp)).ok_or_else(busy);
+            }
+            let mut reports = sorted(self.config, reports);
+            if let Some(setup) = with_old_node(&online) {
+                reports.iter_mut().for_each(|report| report.setup.clone_from(&setup));
+            }
+            if may_set_up
+                && silent.iter().all(is_new)
+                && let Some(due) = setup::due(self.config, &reports, silent.is_empty())
+            {
+                return Ok(due.map(Surveyed::NeedsSetup).map_err(|refusals| refusals.join("\n  ")));
+            }
+            if silent.is_empty() {
+                return Ok(Ok(Surveyed::Reports(reports)));
+            }
+            let silent = silent.join(", ");
             if patience.take_if(|until| self.documents.now() >= *until).is_some() {
                 self.planner.tell(&format!("waiting for the answer of {silent}"));
             }
-            Err(refused(job, &[format!("kafka-node does not answer on {silent}: {SILENT}")]).to_string())
+            let mut reasons = vec![format!("kafka-node does not answer on {silent}: {SILENT}")];
+            reasons.extend(reports.iter().find(|it| !it.setup.obstacles.is_empty()).map(|it| {
+                format!("{}: for a new node, run kafka-node setup there{}", it.node, it.setup.why_not_automatic())
+            }));
+            Err(refused(job, &reasons).to_string())
         };
         question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|reason| refused(job, &[reason]))
     }
+}
+
+fn with_survey(doc: &ApplyDoc, id: &str, sets_up: Option<&String>) -> ApplyDoc {
+    let survey = Survey { id: id.to_owned(), sets_up: sets_up.cloned(), reports: Vec::new() };
+    ApplyDoc { survey: Some(survey), ..doc.clone() }
 }
 
 /// The nodes whose answer is missing. Fails if no answer can lead to a plan any more.
@@ -229,7 +339,8 @@ fn silent<'a>(config: &'a Config, reports: &[NodeReport], online: &[OnlineNode])
         return Err(format!("{} runs a kafka-node without apply: update its package first", old.name));
     }
     // A typing error is the same on all nodes, and this node answers first.
-    let own = report(config.this_node()).filter(|it| it.needs_setup.is_empty() && it.blocked_by.is_empty());
+    let own = report(config.this_node())
+        .filter(|it| it.needs_setup.is_empty() && it.blocked_by.is_empty() && !it.setup.provides_files);
     match own.filter(|own| !own.problems.is_empty() && !silent.is_empty()) {
         Some(NodeReport { node, problems, .. }) => {
             Err(problems.iter().map(|problem| format!("{node}: {problem}")).collect::<Vec<_>>().join("\n  "))

@@ -62,9 +62,13 @@ pub struct ApplyDoc {
     pub left: Vec<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Survey {
     pub id: String,
+    /// An operator has agreed that each node whose files have this fingerprint sets itself up. The reports then have
+    /// only `setup`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sets_up: Option<String>,
     #[serde(serialize_with = "without_defaults")]
     pub reports: Vec<NodeReport>,
 }

@@ -11,6 +11,7 @@ pub mod planning;
 mod securing;
 pub mod seen;
 mod server_changes;
+pub mod setup;
 pub mod stage;
 pub mod succession;
 pub mod tasks;

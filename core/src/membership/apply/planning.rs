@@ -96,13 +96,8 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
 
 /// What the operator must do on the nodes first.
 fn refusals(config: &Config, known: &Known) -> Vec<String> {
-    let differs = |report: &&NodeReport| !report.fingerprint.is_empty() && report.fingerprint != config.fingerprint;
-    let differing: Vec<&str> = known.reports.iter().filter(differs).map(|report| report.node.as_str()).collect();
-    if !differing.is_empty() {
-        let (nodes, own) = (differing.join(", "), &config.this_node().name);
-        return vec![format!(
-            "the configuration on {nodes} differs from that on {own}: copy the same files to all nodes"
-        )];
+    if let Some(refusal) = differing_files(config, &known.reports) {
+        return vec![refusal];
     }
     let has_broker =
         |node: &&Node| known.reports.iter().any(|it| it.node == node.name.as_str() && it.runs.contains(&Role::Kafka));
@@ -120,16 +115,32 @@ fn refusals(config: &Config, known: &Known) -> Vec<String> {
     if !refusals.is_empty() {
         return refusals;
     }
-    for NodeReport { node, needs_setup, problems, .. } in &known.reports {
-        let blocked = known.reports.iter().find(|other| other.blocked_by.contains(node));
-        let firewall = blocked.map(|other| format!("its firewall or the network blocks {}", other.node));
-        let reasons: Vec<String> = needs_setup.iter().cloned().chain(firewall).collect();
-        match reasons.is_empty() {
-            true => refusals.extend(problems.iter().map(|problem| format!("{node}: {problem}"))),
-            false => refusals.push(format!("{node}: run kafka-node setup there first: {}", reasons.join("; "))),
-        }
+    let blocked = |node: &String| known.reports.iter().find(|other| other.blocked_by.contains(node));
+    known.reports.iter().flat_map(|report| node_refusals(report, blocked(&report.node))).collect()
+}
+
+pub(super) fn differing_files(config: &Config, reports: &[NodeReport]) -> Option<String> {
+    let differs = |report: &&NodeReport| !report.fingerprint.is_empty() && report.fingerprint != config.fingerprint;
+    let differing: Vec<&str> = reports.iter().filter(differs).map(|report| report.node.as_str()).collect();
+    let (nodes, own) = (differing.join(", "), &config.this_node().name);
+    (!differing.is_empty())
+        .then(|| format!("the configuration on {nodes} differs from that on {own}: copy the same files to all nodes"))
+}
+
+pub(super) fn broker_down(node: &str) -> String {
+    let help = "see kafka-node why there; if its role is new, run there: systemctl reload kafka-node";
+    format!("the broker of {node} does not run: {help}")
+}
+
+/// `blocked` is another node that cannot reach this one.
+pub(super) fn node_refusals(report: &NodeReport, blocked: Option<&NodeReport>) -> Vec<String> {
+    let NodeReport { node, needs_setup, problems, setup, .. } = report;
+    let firewall = blocked.map(|other| format!("its firewall or the network blocks {}", other.node));
+    let reasons: Vec<String> = needs_setup.iter().cloned().chain(firewall).collect();
+    match reasons.join("; ") {
+        reasons if reasons.is_empty() => problems.iter().map(|problem| format!("{node}: {problem}")).collect(),
+        reasons => vec![format!("{node}: run kafka-node setup there first: {reasons}{}", setup.why_not_automatic())],
     }
-    refusals
 }
 
 struct Planner<'a> {
@@ -560,7 +571,7 @@ impl<'a> Planner<'a> {
                 true if is_up && self.report(node).is_none() => Some(format!(
                     "the broker of {name} runs, but its kafka-node does not answer: start kafka-node there"
                 )),
-                false if !is_up => Some(format!("the broker of {name} does not run: see kafka-node why there; if its role is new, run there: systemctl reload kafka-node")),
+                false if !is_up => Some(broker_down(name.as_str())),
                 _ => None,
             });
         }

@@ -19,7 +19,8 @@ use super::tasks::{Action, Task};
 /// The node, and the cluster as the node reaches it.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Site {
-    async fn examine(&mut self) -> Result<NodeReport, String>;
+    /// `sets_up`: see `Survey`.
+    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String>;
     /// Reads the cluster, and decides one round of the moves.
     async fn look(
         &mut self,
@@ -67,8 +68,8 @@ pub struct ApplyWorker<'a, D, S> {
 impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
     type Doc = ApplyDoc;
 
-    async fn answer(&mut self, _: &ApplyDoc) -> Result<NodeReport, String> {
-        self.site.examine().await
+    async fn answer(&mut self, doc: &ApplyDoc) -> Result<NodeReport, String> {
+        self.site.examine(doc.survey.as_ref().and_then(|survey| survey.sets_up.as_deref())).await
     }
 
     fn is_for_all(&self, doc: &ApplyDoc, roll: Option<&RollDoc>, _: &WorkTask) -> bool {

@@ -3,11 +3,12 @@
 //! The firewalld services `kafka` and `zookeeper` come with the package. A port that is not in these services gets a
 //! rule of its own, and each other node a rich rule for each address.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::config::Config;
 
-use super::{KAFKA, OtherNodes, listed, needed};
+use super::{KAFKA, Opening, OtherNodes, listed, needed, words};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
@@ -66,6 +67,29 @@ impl Zone {
             (false, _) => "blocks some ports of this node",
         };
         Some((format!("zone {} {problem}", self.name), missing))
+    }
+
+    /// The missing rules, each with its command: first those for now, then the permanent ones. They name no
+    /// service, because firewalld knows that of a new package only after a reload.
+    pub(super) fn unattended(&self, config: &Config) -> Vec<(Opening, Vec<String>)> {
+        let (mut found, zone) = (Vec::new(), format!("--zone={}", self.name));
+        for (rules, scope) in [(&self.present, &[][..]), (&self.permanent, &["--permanent"][..])] {
+            let command = |option: String| words(&[&["firewall-cmd"], scope, &[&zone, &option]].concat());
+            for (service, port) in needed(config) {
+                if self.is_for_nodes(rules, service, port) {
+                    let addresses = BTreeSet::from_iter(self.nodes.iter().flat_map(|(_, addresses)| addresses));
+                    let wanted = addresses.into_iter().map(|address| (*address, node_rule(*address, port)));
+                    found.extend(
+                        wanted
+                            .filter(|(_, rule)| !rules.contains(rule))
+                            .map(|(address, rule)| ((Some(address), port), command(format!("--add-rich-rule={rule}")))),
+                    );
+                } else if service == KAFKA && self.access(rules, port) == Access::Closed {
+                    found.push(((None, port), command(format!("--add-port={port}/tcp"))));
+                }
+            }
+        }
+        found
     }
 
     /// The ports that are open only to some addresses, in words; `None` if there are none.

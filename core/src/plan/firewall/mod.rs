@@ -7,6 +7,7 @@
 mod firewalld;
 mod ufw;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::config::Config;
@@ -25,6 +26,19 @@ pub enum Firewall {
 /// The other nodes, each with the addresses to which its `address` resolves.
 pub type OtherNodes = Vec<(NodeName, Vec<IpAddr>)>;
 
+/// The address to which a port is opened, or `None` for all, and the port.
+type Opening = (Option<IpAddr>, u16);
+
+/// What a setup without a person does to a firewall.
+#[derive(Clone, Debug)]
+pub struct Unattended {
+    /// What the commands do, if there are any.
+    pub words: String,
+    pub commands: Vec<Vec<String>>,
+    /// Why a port stays closed.
+    pub left: Option<String>,
+}
+
 impl Firewall {
     pub fn name(&self) -> &'static str {
         match self {
@@ -42,6 +56,31 @@ impl Firewall {
                 (detail, add.chain([words(&["firewall-cmd", "--reload"])]).collect())
             }),
             Firewall::Ufw(ufw) => ufw.closed(config),
+        }
+    }
+
+    /// As [`Firewall::closed`], for a setup that no person watches. kafka-node may misread a firewall, so only a port
+    /// that demands a login is opened to all. firewalld is not reloaded, because that drops the rules that other
+    /// programs have added.
+    pub fn unattended(&self, config: &Config) -> Unattended {
+        let found: Vec<(Opening, Vec<String>)> = match self {
+            Firewall::Firewalld(zone) => zone.unattended(config),
+            Firewall::Ufw(ufw) => ufw.openings(config).into_iter().map(|it| (it, Ufw::command(it))).collect(),
+        };
+        let is_secured = |port: u16| config.security.enabled && port == config.security.port;
+        let ports = |holds: &dyn Fn(Opening) -> bool| {
+            let ports = BTreeSet::from_iter(found.iter().filter(|it| holds(it.0)).map(|((_, port), _)| *port));
+            (!ports.is_empty()).then(|| listed(&Vec::from_iter(ports)))
+        };
+        let is_left = |(source, port): Opening| source.is_none() && !is_secured(port);
+        let to_nodes = ports(&|(source, _)| source.is_some()).map(|ports| format!("TCP {ports} to the nodes"));
+        let to_all = ports(&|it| it.0.is_none() && !is_left(it)).map(|ports| format!("TCP {ports} to all"));
+        let parts: Vec<String> = to_nodes.into_iter().chain(to_all).collect();
+        let zone = if let Firewall::Firewalld(zone) = self { format!("'s zone {}", zone.name) } else { String::new() };
+        Unattended {
+            words: format!("open {} in {}{zone}", parts.join(" and "), self.name()),
+            left: ports(&is_left).map(|ports| format!("TCP {ports} would be open to all without a login")),
+            commands: found.into_iter().filter(|it| !is_left(it.0)).map(|(_, command)| command).collect(),
         }
     }
 
@@ -80,8 +119,8 @@ fn listed(ports: &[u16]) -> String {
 
 /// The service whose ports are for clients too.
 const KAFKA: &str = "kafka";
-/// In the place of a service's name, for the ports of the controller.
-const CONTROLLER: &str = "controller";
+/// In the place of a service's name, for other ports that only the nodes need.
+const NODES: &str = "nodes";
 
 /// The ports of this node, each with its service.
 fn needed(config: &Config) -> Vec<(&'static str, u16)> {
@@ -89,9 +128,12 @@ fn needed(config: &Config) -> Vec<(&'static str, u16)> {
     let ports = [config.zookeeper_network_port(), zookeeper.peer_port, zookeeper.election_port];
     let kafka =
         config.this_node().listeners.iter().filter(|it| !it.is_loopback).map(|listener| (KAFKA, listener.bind.port));
-    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| (CONTROLLER, port));
+    let controller = config.controller.listeners().filter(|_| roles.controller).map(|(_, port)| (NODES, port));
+    // No process listens there, but the refused connection shows the other nodes that the machine is alive.
+    let is_probed = config.uses_zookeeper() && !roles.zookeeper;
     kafka
         .chain(controller)
+        .chain(is_probed.then_some((NODES, ports[0])))
         .chain(ports.map(|port| ("zookeeper", port)).into_iter().filter(|_| roles.zookeeper))
         .collect()
 }
@@ -111,6 +153,46 @@ pub fn contains(source: &str, address: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The words and the commands for one of two nodes. `keys` follow its entry.
+    fn unattended(keys: &str, firewall: impl Fn(OtherNodes) -> Firewall) -> Vec<String> {
+        let text = format!("[[node]]\nname = 'b'\nid = 2\n[[node]]\nname = 'a'\nid = 1\n{keys}");
+        let config = crate::config::read(&[("a".to_owned(), text)], Some("a"), &[]).expect("valid");
+        let found = firewall(vec![(NodeName::new("b"), vec![IpAddr::from([192, 0, 2, 2])])]).unattended(&config);
+        let words = (!found.commands.is_empty()).then_some(found.words);
+        words.into_iter().chain(found.commands.iter().map(|it| it.join(" "))).chain(found.left).collect()
+    }
+
+    #[test]
+    fn without_a_person_only_a_port_with_a_login_is_opened_to_all() {
+        let ufw = |rules: &'static str| {
+            move |nodes| Firewall::Ufw(Ufw::parse(&format!("Status: active\n{rules}"), || nodes).expect("active"))
+        };
+        let open = unattended("", ufw(""));
+        assert_eq!(open[0], "open TCP 2181, 2888, 3888 to the nodes in ufw");
+        assert!(open[1..4].iter().all(|it| it.contains(" from 192.0.2.2 ")), "{open:#?}");
+        assert_eq!(open[4..], ["TCP 9092 would be open to all without a login"]);
+        assert_eq!(unattended("", ufw("9092 ALLOW IN Anywhere\nAnywhere ALLOW IN 192.0.2.0/24")), [""; 0]);
+        let broker = unattended("roles = ['kafka']", ufw("9092 ALLOW IN Anywhere"));
+        assert_eq!(broker[0], "open TCP 2181 to the nodes in ufw", "the probes of a machine without ZooKeeper");
+        let secured = unattended("[security]\nenabled = true", ufw("2000:4000/tcp ALLOW IN 192.0.2.2"));
+        assert_eq!(secured[0], "open TCP 9094 to all in ufw");
+    }
+
+    #[test]
+    fn without_a_person_firewalld_gets_each_rule_twice_and_no_reload() {
+        let firewalld = |present: &'static [&str], permanent: &'static [&str]| {
+            let (name, services) = ("z".to_owned(), vec![(KAFKA, vec![9092])]);
+            let (present, permanent) = (words(present), words(permanent));
+            let zone = Zone { name, services, present, permanent, nodes: Vec::new() };
+            move |nodes| Firewall::Firewalld(Zone { nodes, ..zone.clone() })
+        };
+        let kraft = "[cluster]\nid = 'MkU3OEVBNTcwNTJENDM2Qg'";
+        let rule = r#"--zone=z --add-rich-rule=rule family="ipv4" source address="192.0.2.2" port port="9093" protocol="tcp" accept"#;
+        let commands = [format!("firewall-cmd {rule}"), format!("firewall-cmd --permanent {rule}")];
+        assert_eq!(unattended(kraft, firewalld(&["kafka"], &["kafka"]))[1..], commands);
+        assert_eq!(unattended(kraft, firewalld(&["kafka", "9093/tcp"], &["kafka"])), [""; 0], "the operator's rule");
+    }
 
     #[test]
     fn a_source_has_its_addresses() {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use crate::config::Config;
 
-use super::{KAFKA, OtherNodes, contains, listed, needed, words};
+use super::{KAFKA, Opening, OtherNodes, contains, listed, needed, words};
 
 /// The rules of an active ufw for incoming TCP connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,22 +42,28 @@ impl Ufw {
     }
 
     pub(super) fn closed(&self, config: &Config) -> Option<(String, Vec<Vec<String>>)> {
-        let (mut ports, mut commands) = (BTreeSet::new(), Vec::new());
-        let mut allow = |source: &str, port: u16| {
-            let rule = ["ufw", "allow", "proto", "tcp", "from", source, "to", "any", "port", &port.to_string()];
-            commands.push([words(&rule), words(&["comment", "kafka-node"])].concat());
-            ports.insert(port);
-        };
+        let openings = self.openings(config);
+        let ports = Vec::from_iter(BTreeSet::from_iter(openings.iter().map(|(_, port)| *port)));
+        let commands = openings.into_iter().map(Ufw::command).collect();
+        (!ports.is_empty()).then(|| (format!("no rule allows TCP {}", listed(&ports)), commands))
+    }
+
+    pub(super) fn openings(&self, config: &Config) -> Vec<Opening> {
+        let mut openings = Vec::new();
         for (service, port) in needed(config).into_iter().filter(|_| !self.allows_by_default) {
             if service == KAFKA && self.of_port(port).next().is_none() {
-                allow("any", port);
+                openings.push((None, port));
                 continue;
             }
             let undecided = self.addresses().into_iter().filter(|address| self.deciding(port, *address).is_none());
-            undecided.for_each(|address| allow(&address.to_string(), port));
+            openings.extend(undecided.map(|address| (Some(address), port)));
         }
-        let ports: Vec<u16> = ports.into_iter().collect();
-        (!ports.is_empty()).then(|| (format!("no rule allows TCP {}", listed(&ports)), commands))
+        openings
+    }
+
+    pub(super) fn command((source, port): Opening) -> Vec<String> {
+        let (source, port) = (source.map_or("any".to_owned(), |it| it.to_string()), port.to_string());
+        words(&["ufw", "allow", "proto", "tcp", "from", &source, "to", "any", "port", &port, "comment", "kafka-node"])
     }
 
     /// The rules that keep a node, or some clients, from a port.

@@ -21,6 +21,7 @@ use crate::model::{
 use crate::plan::inter_broker::InterBroker;
 use crate::workflow::{LongWork, Question};
 
+use super::link::Link;
 use super::release_check::{CheckAnswer, ReleaseCheck};
 use super::stage::{self, MigrationPath, Stage};
 
@@ -84,6 +85,9 @@ pub struct NodeProgress {
     pub runs: Release,
     /// The node has made the class data archives for its next release.
     pub prepared: bool,
+    /// `None` if the operator has to run `setup` there after the upgrade. kafka-node 0.3.0 drops this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Link>,
 }
 
 impl Procedure for UpgradeDoc {
@@ -120,15 +124,15 @@ impl Procedure for UpgradeDoc {
 
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<UpgradeSeen> {
         let unanswered = |check: &&ReleaseCheck| !check.answers.iter().any(|answer| answer.node == node.as_str());
+        let outside_of_stages = |work, id: &String, to: &String| {
+            let task = Some(WorkTask { work, id: id.clone(), after_seconds: 0 });
+            Some(UpgradeSeen { to: to.clone(), stages: 0, done: 0, reversible: true, task })
+        };
         if let Some(check) = self.check.as_ref().filter(unanswered) {
-            let task = WorkTask { work: WorkKind::Check, id: check.id.clone(), after_seconds: 0 };
-            return Some(UpgradeSeen {
-                to: check.kafka.clone(),
-                stages: 0,
-                done: 0,
-                reversible: true,
-                task: Some(task),
-            });
+            return outside_of_stages(WorkKind::Check, &check.id, &check.kafka);
+        }
+        if let Some(upgrade) = self.upgrade.as_ref().filter(|it| it.links_due().any(|it| it == node.as_str())) {
+            return outside_of_stages(WorkKind::Link, &upgrade.id, &upgrade.to.kafka);
         }
         let upgrade = self.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll) || upgrade.is_disobeyed(roll))?;
         Some(UpgradeSeen {
@@ -160,8 +164,8 @@ impl LongWork for UpgradeDoc {
     }
 
     fn question(&self) -> Option<Question<'_, CheckAnswer>> {
-        let ReleaseCheck { id, kafka, cluster, answers } = self.check.as_ref()?;
-        Some(Question { id, subject: format!("{kafka} {cluster:?}"), answers })
+        let ReleaseCheck { id, kafka, cluster, sets_up, answers } = self.check.as_ref()?;
+        Some(Question { id, subject: format!("{kafka} {cluster:?} {sets_up}"), answers })
     }
 
     fn with_answer(&self, id: &str, answer: &CheckAnswer) -> UpgradeDoc {
@@ -227,7 +231,7 @@ impl Upgrade {
             protocol: protocol.filter(|_| migration.is_none()).map(|protocol| protocol.to_string()),
             migration,
         };
-        let nodes = nodes.into_iter().map(|(node, runs)| NodeProgress { node, runs, prepared: false });
+        let nodes = nodes.into_iter().map(|(node, runs)| NodeProgress { node, runs, prepared: false, link: None });
         Upgrade {
             flow: Workflow::new(stages),
             from,
@@ -279,6 +283,7 @@ impl Upgrade {
             }
             next.done += 1;
         }
+        text.extend(self.link_plan());
         let documents = self.stages.iter().position(|stage| *stage == Stage::Documents);
         let raise = documents.or_else(|| (0..self.stages.len()).find(|stage| self.is_raise(*stage)));
         text += &format!(
@@ -502,6 +507,7 @@ impl Upgrade {
     pub fn lines(&self, roll: Option<&RollDoc>, now: &str) -> Vec<String> {
         let title = format!("upgrade from {} to {}", self.from, self.to);
         let mut lines = self.stage_lines(&title, self.wait(self.done, now), roll, now);
+        lines.extend(self.link_lines());
         lines.push(format!("way back: {}", self.way_back(roll)));
         lines
     }

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::model::Release;
+use crate::workflow::setup::NodeSetup;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseCheck {
     pub id: String,
     /// The version of Kafka.
@@ -15,6 +16,9 @@ pub struct ReleaseCheck {
     /// The id of the cluster, if the question is about running the release without ZooKeeper, after a migration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    /// An operator has agreed that each node sets itself up for this release. The answers then have only `setup`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_up: bool,
     pub answers: Vec<CheckAnswer>,
 }
 
@@ -36,6 +40,8 @@ pub struct CheckAnswer {
     /// For a migration whose controllers have TLS or SASL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumAccess>,
+    #[serde(default, skip_serializing_if = "NodeSetup::is_empty")]
+    pub setup: NodeSetup,
 }
 
 /// How the JVMs of a node will connect to the controllers, and whom its controller will admit. It has no secret.
@@ -52,7 +58,11 @@ pub struct QuorumAccess {
 impl CheckAnswer {
     /// The answer for an operator, without the problems. `kafka` is the version in the question.
     pub fn text(&self, kafka: &str) -> String {
-        let able = if self.problems.is_empty() { "can run" } else { "cannot run" };
+        let able = match self.problems.is_empty() {
+            true => "can run",
+            false if self.setup.provides_files => "is not set up for",
+            false => "cannot run",
+        };
         let remarks: String = self.remarks.iter().map(|remark| format!("\n    note: {remark}")).collect();
         format!("  {}: {able} Kafka {kafka}; now runs {}{remarks}", self.node, self.runs)
     }
@@ -60,7 +70,12 @@ impl CheckAnswer {
 
 /// Why the nodes cannot run the release.
 pub fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
-    let problems = answers.iter().flat_map(|answer| answer.problems.iter().map(|it| format!("{}: {it}", answer.node)));
+    let problems = answers.iter().flat_map(|CheckAnswer { node, problems, setup, .. }| {
+        problems.iter().map(move |problem| match problem.contains("kafka-node setup") {
+            true => format!("{node}: {problem}{}", setup.why_not_automatic()),
+            false => format!("{node}: {problem}"),
+        })
+    });
     let mut obstacles: Vec<String> = problems.collect();
     let unpacked: Vec<&CheckAnswer> = answers.iter().filter(|answer| !answer.files.is_empty()).collect();
     if unpacked.windows(2).any(|pair| pair[0].files != pair[1].files) {

@@ -33,6 +33,8 @@ pub enum Task {
     FollowOperator,
     /// Makes the class data archives for this version of Kafka.
     MakeArchives(String),
+    /// Points `[kafka] home` to the new release, and records the result.
+    Link,
     /// Saves what this node runs next.
     Choose(Release),
     /// Gives topics and brokers the settings with which Kafka 4 behaves as the release before it, and deletes those

@@ -13,6 +13,7 @@ use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, obstacles};
 use crate::upgrade::stages::stage::{MigrationPath, oldest_return, return_to_bridge, target};
+use crate::workflow::setup::SetupPlan;
 
 /// What an operator asks for.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +37,8 @@ pub struct Known {
     /// The shared documents are in the topic.
     pub documents_moved: bool,
     pub answers: BTreeMap<Question, Vec<CheckAnswer>>,
+    /// The nodes have set themselves up.
+    pub is_set_up: bool,
     pub way: Option<Way>,
     pub features: Option<BTreeMap<String, i16>>,
     pub settings: Option<Stored>,
@@ -63,6 +66,8 @@ pub struct Way {
 pub enum Need {
     /// The answers of all nodes.
     Answers(Question),
+    /// The answers after the nodes have carried out this plan, which is for the releases of these questions.
+    Setup(SetupPlan, Vec<Question>),
     Way,
     /// The feature levels of the cluster.
     Features,
@@ -131,6 +136,23 @@ impl Known {
         Ok(judge::notes(stored, to))
     }
 
+    /// Fails if a node has steps of `setup` for one of the releases that it was asked about. No node downloads anything
+    /// if one that has no such step cannot run `first`, the release of these `answers`.
+    fn require_setup(&self, first: &str, answers: &[CheckAnswer]) -> Result<(), Unplanned> {
+        let has_steps = |answers: &[CheckAnswer]| answers.iter().any(|answer| !answer.setup.steps.is_empty());
+        let questions =
+            self.answers.iter().filter(|(_, answers)| has_steps(answers)).map(|(question, _)| question.clone());
+        match SetupPlan::of(self.answers.values().flatten().map(|it| (it.node.as_str(), &it.setup))) {
+            // Nodes that reach each other keep their firewalls.
+            Some(plan) if !self.is_set_up && self.answers.values().flatten().any(|it| !it.problems.is_empty()) => {
+                let hopeless = answers.iter().filter(|answer| answer.setup.steps.is_empty());
+                refuse(first, obstacles(&hopeless.cloned().collect::<Vec<_>>()))?;
+                Err(Unplanned::Needs(Need::Setup(plan, questions.collect())))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     fn answers(&self, kafka: &str, cluster: Option<&str>) -> Result<&[CheckAnswer], Unplanned> {
         let question = Question { kafka: kafka.to_owned(), cluster: cluster.map(str::to_owned) };
         self.answers.get(&question).map(Vec::as_slice).ok_or(Unplanned::Needs(Need::Answers(question)))
@@ -182,6 +204,7 @@ fn change_of_release(
             may_change(known.uses_controllers.then_some(features), answer.ran_kafka_4, &answer.runs.kafka, to);
         allowed.map_err(|reason| Refusal::Unsuitable { to: to.to_owned(), reason })?;
     }
+    known.require_setup(to, answers)?;
     let runs: Vec<Release> = answers.iter().map(|answer| answer.runs.clone()).collect();
     let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
     let (mut obstacles, newer) = (obstacles(answers), newer_than(features, to));
@@ -209,7 +232,8 @@ fn change_of_release(
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
     };
-    Ok(Planned { upgrade: Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds), notes })
+    let upgrade = Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds);
+    Ok(Planned { upgrade: upgrade.with_links(answers), notes })
 }
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between.
@@ -217,14 +241,17 @@ fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unpl
     let Way { bridge, cluster } = known.way.as_ref().ok_or(Unplanned::Needs(Need::Way))?;
     let answers = known.answers(bridge, None)?;
     same_way(answers)?;
+    let at_the_end = known.answers(to, Some(cluster))?;
     // A node that has stopped ZooKeeper does not need the release in between any more.
     let need_bridge = answers.iter().filter(|answer| answer.runs.phase() < Some(MigrationPhase::Done));
-    refuse(bridge, obstacles(&need_bridge.cloned().collect::<Vec<_>>()))?;
-    refuse(to, obstacles(known.answers(to, Some(cluster))?))?;
-    refuse(to, secured::disagreements(known.answers(to, Some(cluster))?))?;
+    let need_bridge: Vec<CheckAnswer> = need_bridge.cloned().collect();
+    known.require_setup(bridge, &need_bridge)?;
+    refuse(bridge, obstacles(&need_bridge))?;
+    refuse(to, obstacles(at_the_end))?;
+    refuse(to, secured::disagreements(at_the_end))?;
     let notes = known.judge_settings(to)?;
     let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
-    let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds);
+    let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds).with_links(at_the_end);
     let leaves_zookeeper = known.last.as_ref().is_some_and(|last| last.leaves_zookeeper);
     Ok(Planned { upgrade: Upgrade { leaves_zookeeper, through: request.through, ..upgrade }, notes })
 }

@@ -7,6 +7,7 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::model::{MigrationPhase, NodeName, Release, Role, WorkKind};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::link::Link;
 use crate::upgrade::stages::step::{Change, Proof, Task};
 
 /// The work of one node on one stage, decided from the documents as the node has read them.
@@ -30,6 +31,7 @@ impl Work {
         let (readable, complete) = (Task::Prove(Proof::Readable), Task::Record(Change::Complete));
         match self.kind {
             WorkKind::Check => Vec::new(),
+            WorkKind::Link => vec![Task::Link],
             _ if self.upgrade.is_disobeyed(self.roll.as_ref()) => vec![Task::FollowOperator],
             WorkKind::Prepare => {
                 vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]
@@ -77,6 +79,11 @@ impl Work {
             Change::Rewritten => Upgrade { rewritten: true, ..upgrade.clone() },
             Change::Complete => upgrade.complete(self.roll.as_ref(), at),
         }))
+    }
+
+    /// The document after this node has tried to change its link.
+    pub fn linked(&self, doc: &UpgradeDoc, link: &Link) -> UpgradeDoc {
+        self.change(doc, |upgrade| upgrade.linked(self.node.as_str(), link))
     }
 
     /// The document after the upgrade has `stopped`.

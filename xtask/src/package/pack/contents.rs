@@ -83,7 +83,7 @@ pub(super) fn of(pack: &Pack) -> io::Result<Vec<Entry>> {
     all.extend(directories.map(|path| entry(path, Content::Directory)));
     all.extend(SETTINGS.map(|(source, path)| file(&format!("config/{source}"), path)));
     for name in names(&pack.root.join("units"))? {
-        let is_unit = [".service", ".path", ".timer"].iter().any(|end| name.ends_with(end));
+        let is_unit = [".service", ".path", ".socket", ".timer"].iter().any(|end| name.ends_with(end));
         all.extend(is_unit.then(|| file(&format!("units/{name}"), &format!("{UNITS}/{name}"))));
     }
     for (source, below) in [("docs", "docs"), ("docs/figures", "docs/figures"), ("config/monitoring", "monitoring")] {
