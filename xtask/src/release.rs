@@ -61,7 +61,8 @@ impl Step {
 }
 
 const ZOOKEEPER: &str = "--only install,status,killed,reload,crash,power-cut-all,roll-reboot,stop-cluster,\
-                         apply-broker,upgrade-kafka,migrate-fast,takeover,readme,ansible,upgrade,remove";
+                         apply-broker,apply-disk,upgrade-kafka,migrate-fast,takeover,readme,readme-zookeeper,\
+                         ansible,upgrade,remove";
 const KRAFT: &str = "--kafka 4.4.0 --cgroup unified \
                      --only install,crash,old-kernel,roll-reboot,apply-quorum,secure,upgrade,remove";
 const COMBINED: &str = "--kafka 3.9.1 --combined --dynamic --root bullseye \

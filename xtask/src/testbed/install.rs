@@ -46,6 +46,12 @@ settle = "5s"
 /// The same for a ZooKeeper server or a controller that has its own JVM.
 const MEMBER: &str = "heap = \"128m\"\njvm_options = [\"-XX:TieredStopAtLevel=1\"]\n";
 
+/// Serves `/mnt/share/mirror` inside a node, as its only mirror. A node has no route to another server.
+const MIRROR: &str = r#"mkdir -p /etc/kafka-node/conf.d
+echo 'kafka.mirrors = ["http://127.0.0.1:8000"]' >/etc/kafka-node/conf.d/mirror.toml
+systemctl --quiet is-active mirror || systemd-run --unit mirror python3 -m http.server --bind 127.0.0.1 --directory /mnt/share/mirror 8000
+curl --silent --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:8000/"#;
+
 /// What to install.
 #[derive(Debug, Args)]
 pub struct Source {
@@ -158,6 +164,22 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
         None => files::copy(&bed.program, bed.share().join("kafka-node"))?,
     }
     share_file(bed, &bed.script("install.sh")).map(|_| ())
+}
+
+/// Puts these releases into the shared directory, laid out like Apache's server.
+pub fn share_mirror(bed: &Bed<'_>, releases: &[Kafka]) -> Result<()> {
+    releases.iter().try_for_each(|release| {
+        let (archive, directory) = (tarball(bed.task, *release)?, bed.share().join("mirror").join(name(release)));
+        let copy = directory.join(archive.file_name().unwrap_or_default());
+        files::make_dir(&directory)?;
+        files::copy(&archive, &copy)?;
+        files::write(copy.with_extension("tgz.sha512"), process::output(Command::new("sha512sum").arg(&copy))?)
+    })
+}
+
+/// Lets a node download the releases of [`share_mirror`], until its next boot.
+pub fn use_mirror(node: Node<'_>) -> Result<()> {
+    node.command(&["sh", "-ec", MIRROR]).map(drop)
 }
 
 /// Copies one more file to the shared directory, and returns its path in the nodes.

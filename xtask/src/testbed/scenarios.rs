@@ -9,6 +9,7 @@ mod howto;
 mod migration;
 mod outage;
 mod package;
+mod readme;
 mod release;
 mod rolling;
 mod secure;
@@ -44,7 +45,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 51] = [
+const ALL: [Scenario; 52] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -92,7 +93,8 @@ const ALL: [Scenario; 51] = [
     ("takeover-vendor", 1200, takeover::vendor),
     ("takeover-apart", 1500, takeover::apart),
     ("takeover-combined", 1200, takeover::combined),
-    ("readme", 600, package::readme),
+    ("readme", 900, readme::kraft),
+    ("readme-zookeeper", 2400, readme::zookeeper),
     ("ansible", 1500, ansible::role),
     ("upgrade", 420, package::upgrade),
     ("remove", 300, package::remove),
@@ -122,8 +124,8 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
     match name {
         "upgrade" | "remove" if package.is_none() => Some("needs a package"),
         "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
-        "readme" if package == Some(Family::Rpm) => Some("needs a .deb or --by-hand"),
-        "readme" if matches!(settings.root, Suite::Bullseye) => Some("needs Java 17"),
+        "readme" | "readme-zookeeper" if package == Some(Family::Rpm) => Some("needs a .deb or --by-hand"),
+        "readme" | "readme-zookeeper" if matches!(settings.root, Suite::Bullseye) => Some("needs Java 17"),
         "replace-disk" if !dynamic => Some("needs --dynamic"),
         "apply-quorum" if kafka == Kafka::Three && !dynamic => Some("needs --dynamic or Kafka 4"),
         "apply-faults" if combined || settings.is_kraft() && !dynamic => Some("needs ZooKeeper, or --dynamic alone"),
@@ -148,7 +150,8 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
             super::recreate(&bed)?;
         }
         // These scenarios create their own cluster, or remove it at the end.
-        let done = if [ALL[0].0, SHORT.0, "secure", "readme", "ansible"].contains(name)
+        let done = if [ALL[0].0, SHORT.0, "secure", "ansible"].contains(name)
+            || name.starts_with("readme")
             || name.starts_with("takeover")
             || name.starts_with("migrate")
         {
@@ -344,7 +347,7 @@ mod tests {
         assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
         assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs --combined"));
         for (package, settings, missing) in
-            [(deb, zookeeper, 2), (rpm, zookeeper, 4), (None, zookeeper, 5), (rpm, kraft, 16), (rpm, combined, 16)]
+            [(deb, zookeeper, 2), (rpm, zookeeper, 5), (None, zookeeper, 5), (rpm, kraft, 17), (rpm, combined, 17)]
         {
             assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
         }

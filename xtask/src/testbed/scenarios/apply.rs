@@ -232,9 +232,14 @@ pub fn disk(bed: &Bed<'_>) -> Result<String> {
         bed.on_all_nodes(|node| node.command(&["sh", "-ec", MOUNT]).map(|_| ()))?;
         let both = "\n[kafka]\nlog_dirs = [\"/data/kafka\", \"/data2/kafka\"]\n";
         operator.edit(NODES, &replaced(&operator.file, "\n[kafka]\n", both)?)?;
-        operator.refused(&["setup", "kafkanode1", "kafkanode2", "kafkanode3"])?;
-        operator.setup()?;
-        operator.apply("a disk added")?;
+        bed.node(3).shell("umount /data2")?;
+        operator.refused(&["kafkanode3", "/data2, which is not mounted"])?;
+        bed.node(3).shell("mount /data2 && systemctl stop kafka-node-setup.socket")?;
+        operator.refused(&["kafkanode3: run kafka-node setup there first", "does not listen"])?;
+        bed.node(3).shell("systemctl start kafka-node-setup.socket")?;
+        bed.on_all_nodes(|node| node.shell("test ! -e /data2/kafka").map(|_| ()))?;
+        let said = operator.apply("a disk added")?;
+        ensure!(said.contains("create /data2/kafka on kafkanode1, kafkanode2, kafkanode3"), "the plan lacks a step");
 
         let (tools, disk) = (&operator.load.tools, "\"/data2/kafka\"");
         let plan = format!(

@@ -1,4 +1,4 @@
-//! The package of either family: the README's installation, an upgrade and the removal.
+//! The package of either family: an upgrade and the removal.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -9,9 +9,9 @@ use super::unit::CONFIGURATION;
 use crate::files;
 use crate::load::IDEMPOTENT;
 use crate::package::Family;
-use crate::task::{name, seconds};
-use crate::testbed::bed::{Bed, Kafka, Node};
-use crate::testbed::{self, install};
+use crate::task::seconds;
+use crate::testbed::bed::{Bed, Node};
+use crate::testbed::install;
 
 /// The longest allowed gap between two acknowledged writes in seconds while no broker restarts. It is generous, because
 /// the machine may compile at the same time.
@@ -20,71 +20,6 @@ const LONGEST_GAP: f64 = 5.0;
 /// normally: a stop writes offsets, snapshots and Kafka's internal topics, and the broker finishes earlier deletions.
 const KEPT: &str = "cd /data && find . \\( -name meta.properties -o -name myid -o -path './kafka/*/*.log' \\) \
                     ! -path '*-delete/*' ! -path '*/kafka-node-verify-*' ! -path '*/__*' -exec sha256sum {} + | sort -k 2";
-/// Serves the archive `$1` of the release `$0` inside a node, as its only mirror.
-const MIRROR: &str = r#"mkdir -p /etc/kafka-node/conf.d "/srv/$0"
-echo 'kafka.mirrors = ["http://127.0.0.1:8000"]' >/etc/kafka-node/conf.d/mirror.toml
-ln -s "$1" "/srv/$0/"
-sha512sum "$1" >"/srv/$0/${1##*/}.sha512"
-systemd-run python3 -m http.server --bind 127.0.0.1 --directory /srv 8000
-curl --silent --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:8000/"#;
-
-/// Follows the README on empty nodes that are set up like an Ubuntu server: the own name has the address 127.0.1.1,
-/// and ufw is active.
-pub fn readme(bed: &Bed<'_>) -> Result<String> {
-    let page = files::read(bed.task.root.join("README.md"))?;
-    let line = |start: &str| {
-        let found = page.lines().find(|line| line.starts_with(start));
-        found.with_context(|| format!("the README has no command {start}"))
-    };
-    let init = line("kafka-node init ")?;
-    let (package, setup) = (line("apt install ")?, line("kafka-node setup ")?);
-    let (start, verify) = (line("systemctl enable ")?, line("kafka-node verify")?);
-    testbed::recreate(bed)?;
-    install::share(bed)?;
-    let archive = install::share_file(bed, &install::tarball(bed.task, Kafka::Four)?)?;
-    // On a terminal, on which the operator confirms each question.
-    let typed = |node: Node<'_>, line: &str| {
-        let terminal = "cd /mnt/share && echo y | script --quiet --return --command \"$0\" /dev/null";
-        node.command(&["sh", "-c", terminal, line]).map(|_| ())
-    };
-    bed.on_all_nodes(|node| {
-        node.shell(&format!(
-            "sed -i 's/^{} /127.0.1.1 /' /etc/hosts && ufw logging off && ufw --force enable",
-            node.address()
-        ))?;
-        // Without a package: what `cargo install --root /usr/local` leaves.
-        typed(node, if bed.family().is_some() { package } else { "install kafka-node /usr/local/bin/" })
-    })?;
-    typed(bed.node(1), init)?;
-    // The nodes have no ssh for the copy.
-    files::write(bed.share().join("kafka-node.toml"), bed.node(1).command(&["cat", CONFIGURATION])?)?;
-    bed.on_all_nodes(|node| {
-        node.command(&["sh", "-ec", MIRROR, &name(&Kafka::Four), &archive])?;
-        node.shell(&format!("cat /mnt/share/kafka-node.toml >{CONFIGURATION}"))?;
-        let found = node.shell("kafka-node check 2>&1 || true")?;
-        let knows = found.contains("own-name-loopback") && found.contains("firewall-closed");
-        ensure!(knows, "check does not report the address and the firewall:\n{found}");
-        Ok(())
-    })?;
-    let mut times = Vec::new();
-    for command in [setup, start] {
-        let begun = Instant::now();
-        bed.on_all_nodes(|node| typed(node, command))?;
-        times.push(seconds(begun.elapsed()));
-    }
-    typed(bed.node(1), verify)?;
-    // From outside the nodes, only the broker is reachable.
-    for (port, expected) in [("9092", true), ("9093", false)] {
-        let connect = format!("exec 3<>/dev/tcp/{}/{port}", bed.node(1).address());
-        let mut client = std::process::Command::new("ip");
-        client.args(["netns", "exec", &bed.switch(), "timeout", "2", "bash", "-c", &connect]);
-        let is_open = crate::process::capture(&mut client)?.status.success();
-        ensure!(is_open == expected, "port {port} is open to clients: {is_open}");
-    }
-    // The other scenarios need small heaps.
-    testbed::recreate(bed)?;
-    Ok(format!("setup {}", times.join(", enable --now ")))
-}
 
 /// The second release of the package, with the binary that the first node runs.
 pub(super) fn next_release(bed: &Bed<'_>, family: Family) -> Result<PathBuf> {

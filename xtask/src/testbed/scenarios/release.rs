@@ -36,14 +36,26 @@ pub(super) fn unpack(bed: &Bed<'_>, release: Kafka) -> Result<String> {
     Ok(name(&release))
 }
 
-/// Upgrades all nodes and returns to the old release.
+/// Upgrades all nodes, which download the release themselves, and returns to the old release.
 pub fn upgrade(bed: &Bed<'_>) -> Result<String> {
     let (release, _, soak) = next(bed)?;
-    let to = unpack(bed, release)?;
+    let (from, to) = (name(&bed.settings.kafka), name(&release));
+    install::share_mirror(bed, &[release])?;
+    bed.on_all_nodes(install::use_mirror)?;
+    let typo = format!("{}9", to.trim_end_matches(char::is_numeric));
+    let missing = bed.node(1).run(bed.left(), &["kafka-node", "upgrade", "--to", &typo, "--yes"])?;
+    let names_cause = missing.err.contains("not found; check the version");
+    ensure!(missing.status.code() == Some(1) && names_cause, "{}{}", missing.out, missing.err);
     let up = measured(bed, &["--to", &to, "--soak", soak])?;
     runs(bed, &to)?;
+    linked(bed, if soak == "0" { &to } else { &from })?;
     let back = measured(bed, &["--back", "--soak", "0"])?;
-    runs(bed, &name(&bed.settings.kafka))?;
+    runs(bed, &from)?;
+    linked(bed, &from)?;
+    // The other scenarios expect no drop-in.
+    bed.on_all_nodes(|node| {
+        node.shell("rm /etc/kafka-node/conf.d/mirror.toml && systemctl reload kafka-node").map(drop)
+    })?;
     Ok(format!("to {to}: {up}; back: {back}"))
 }
 
@@ -137,6 +149,12 @@ pub(super) fn ask(bed: &Bed<'_>, words: &[&str]) -> Result<Value> {
         serde_json::from_str(&answer.out).ok()
     });
     answer.context("no node answers")
+}
+
+/// Waits until `/opt/kafka` leads to this release on every node.
+pub(super) fn linked(bed: &Bed<'_>, version: &str) -> Result<()> {
+    let test = format!("test /opt/kafka -ef /opt/kafka-{version}");
+    bed.on_all_nodes(|node| bed.wait(&format!("{node} to link Kafka {version}"), || node.shell(&test)).map(drop))
 }
 
 /// Fails unless the broker on every node runs this release.

@@ -62,15 +62,9 @@ impl<'a> Operator<'a> {
         self.within(nodes, SOON).on_all_nodes(copy_configuration)
     }
 
-    /// Runs `kafka-node setup` on the three old nodes.
-    pub fn setup(&self) -> Result<()> {
-        self.within(NODES, SOON).on_all_nodes(|node| node.command(&["kafka-node", "setup", "--yes"]).map(|_| ()))
-    }
-
     /// Adds empty machines until there are `nodes`, with this configuration on all. `options` are for systemctl.
     pub fn add_machines(&self, nodes: u8, text: &str, options: &[&str]) -> Result<()> {
         self.edit(NODES, text)?;
-        self.setup()?;
         let wide = self.within(nodes, 2 * SOON);
         network::create(&wide)?;
         wide.on_all_nodes(|node| {
