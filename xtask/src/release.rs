@@ -41,8 +41,8 @@ enum Step {
 enum Work {
     Package(Family, Arch),
     Emulate,
-    /// Install the package for x86_64, with these options of `cargo xtask testbed test`.
-    Bed(Family, &'static str),
+    /// Install the package for x86_64 on the bed with this name, with these options of `cargo xtask testbed test`.
+    Bed(&'static str, Family, &'static str),
 }
 
 impl Step {
@@ -53,9 +53,9 @@ impl Step {
             Step::RpmAarch64 => Work::Package(Family::Rpm, Arch::Aarch64),
             Step::DebAarch64 => Work::Package(Family::Deb, Arch::Aarch64),
             Step::Emulated => Work::Emulate,
-            Step::Zookeeper => Work::Bed(Family::Deb, ZOOKEEPER),
-            Step::Kraft => Work::Bed(Family::Rpm, KRAFT),
-            Step::Combined => Work::Bed(Family::Rpm, COMBINED),
+            Step::Zookeeper => Work::Bed("relzk", Family::Deb, ZOOKEEPER),
+            Step::Kraft => Work::Bed("relkr", Family::Rpm, KRAFT),
+            Step::Combined => Work::Bed("relco", Family::Rpm, COMBINED),
         }
     }
 }
@@ -88,9 +88,9 @@ fn perform(task: &Task, work: Work) -> Result<String> {
             Ok(package.display().to_string())
         }
         Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
-        Work::Bed(family, options) => {
+        Work::Bed(bed, family, options) => {
             let package = build(family, Arch::X86_64)?;
-            testbed::run(task, &testbed::Options::of_test("release", &package, options)?)?;
+            testbed::run(task, &testbed::Options::of_test(bed, &package, options)?)?;
             Ok(package.display().to_string())
         }
     }
@@ -103,8 +103,8 @@ mod tests {
     #[test]
     fn every_scenario_exists_and_fits_its_bed() -> Result<()> {
         for step in Step::value_variants() {
-            if let Work::Bed(family, options) = step.work() {
-                assert!(testbed::Options::of_test("a", "b".as_ref(), options)?.scenarios(family)? > 1, "{options}");
+            if let Work::Bed(bed, family, options) = step.work() {
+                assert!(testbed::Options::of_test(bed, "b".as_ref(), options)?.scenarios(family)? > 1, "{options}");
             }
         }
         Ok(())

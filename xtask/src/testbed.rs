@@ -38,6 +38,7 @@ pub struct Options {
 impl Options {
     /// The options of `cargo xtask testbed --bed BED test --package PACKAGE MORE`.
     pub fn of_test(bed: &str, package: &Path, more: &str) -> Result<Self> {
+        bed::check_name(bed)?;
         let package = package.to_string_lossy();
         let words = ["testbed", "--bed", bed, "test", "--package", &package].into_iter().chain(more.split(' '));
         Ok(Self::from_arg_matches(&Self::augment_args(clap::Command::new("testbed")).try_get_matches_from(words)?)?)

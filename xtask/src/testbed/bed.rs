@@ -159,11 +159,16 @@ pub struct Bed<'a> {
     pub throughput: u32,
 }
 
+pub(super) fn check_name(name: &str) -> Result<()> {
+    let good = (1..=6).contains(&name.len()) && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
+    ensure!(good, "invalid bed name {name:?}: use one to six lowercase letters and digits");
+    Ok(())
+}
+
 impl<'a> Bed<'a> {
     /// The bed with this name, with the settings that `up` saved. It has no nodes if it does not exist.
     pub fn found(task: &'a Task, name: &str) -> Result<Self> {
-        let good = (1..=6).contains(&name.len()) && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
-        ensure!(good, "invalid bed name {name:?}: use one to six lowercase letters and digits");
+        check_name(name)?;
         let dir = task.cache.join("testbed").join(format!("bed-{name}"));
         files::make_dir(dir.join("share"))?;
         let mut settings = Settings::of(0);
