@@ -20,9 +20,9 @@ const FOUR: u8 = NODES + 1;
 const BALLAST: &str = "ballast";
 /// With this throttle, a fourth broker needs about half a minute for its share of the ballast.
 const SLOWLY: [&str; 4] = ["--yes", "--detach", "--throttle", "1m"];
-/// The operator's own throttles.
+/// The operator's own throttles. The rate is below that of `apply`, which refuses to slow a listed replica down.
 const OWN: [(Resource<'static>, &str, &str); 2] = [
-    (Resource::Broker(1), "leader.replication.throttled.rate", "77000000"),
+    (Resource::Broker(1), "leader.replication.throttled.rate", "37000000"),
     (Resource::Topic(BALLAST), "leader.replication.throttled.replicas", "0:1"),
 ];
 /// In place of a new disk, a directory on the node's disk is mounted.
