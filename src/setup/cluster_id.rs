@@ -13,7 +13,7 @@ use crate::config::{Config, ConfigError, Source, lacks_cluster_id, load, load_as
 use crate::jvm::files::random;
 use crate::machine::host::{HostRoot, release_in};
 use crate::machine::node_release::chosen_file;
-use crate::model::{DirectoryId, Role, Version};
+use crate::model::{DirectoryId, Role};
 use crate::plan::{properties, separate_metadata_dir};
 
 use super::step::{Action, SetupStep, State};
@@ -60,7 +60,7 @@ pub fn offer_id(
     let has_kafka_4 = |config: &Config| {
         let release = release_in(&root.at(&config.kafka.home)).or(first_release.map(str::to_owned));
         // On a node that has seen an upgrade, the upgrade decides about release and id.
-        Version::of(&release.unwrap_or_default()).major() >= Some(4) && !root.at(chosen_file(config)).exists()
+        super::is_without_zookeeper(&release.unwrap_or_default()) && !root.at(chosen_file(config)).exists()
     };
     let as_written = load(&source).ok().filter(|config| config.uses_zookeeper() && has_kafka_4(config));
     if as_written.is_none() && !lacks_cluster_id(&source) {

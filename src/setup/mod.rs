@@ -281,8 +281,11 @@ impl<'a> Machine<'a> {
 
 /// Whether this node uses ZooKeeper, but has a release that does not support it, or is about to get that as `next`.
 pub(crate) fn will_migrate(config: &Config, next: Option<&str>) -> bool {
-    let is_without_zookeeper = |version: &str| Version::of(version).major() >= Some(4);
     config.uses_zookeeper() && releases(config).iter().map(String::as_str).chain(next).any(is_without_zookeeper)
+}
+
+fn is_without_zookeeper(version: &str) -> bool {
+    Version::of(version).major() >= Some(4)
 }
 
 /// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists.

@@ -24,11 +24,11 @@ use crate::machine::mounts;
 use crate::machine::programs::Programs;
 use crate::model::{Role, Version, size};
 use crate::plan::firewall::Unattended;
-use crate::workflow::setup::{NodeSetup, UnitReply, UnitRequest};
+use crate::workflow::setup::{NodeSetup, SWITCHED_OFF, UnitReply, UnitRequest};
 
 use super::download::Download;
 use super::step::Action;
-use super::{Machine, Request, SetupStep, State, release, root_only, will_migrate};
+use super::{Machine, Request, SetupStep, State, is_without_zookeeper, release, root_only, will_migrate};
 
 /// Each request can name another release, so their number is limited.
 const MOST_RELEASES: usize = 8;
@@ -76,7 +76,7 @@ fn configuration(source: &Source, root: &HostRoot, version: Option<&str>) -> Res
     };
     let config = load_without_secrets(&below_root, &is_of_root).map_err(|error| error.one_line().to_owned())?;
     if !config.setup.automatic {
-        return Err("[setup] automatic is false".to_owned());
+        return Err(SWITCHED_OFF.to_owned());
     }
     let in_home = release_in(&root.at(&config.kafka.home)).unwrap_or_default();
     let has_migrated = config.uses_zookeeper() && is_without_zookeeper(&in_home);
@@ -86,10 +86,6 @@ fn configuration(source: &Source, root: &HostRoot, version: Option<&str>) -> Res
     };
     config.nodes.iter_mut().for_each(|node| node.roles.zookeeper &= !has_migrated);
     Ok(config)
-}
-
-fn is_without_zookeeper(version: &str) -> bool {
-    Version::of(version).major() >= Some(4)
 }
 
 impl Machine<'_> {

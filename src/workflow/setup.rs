@@ -27,7 +27,7 @@ const LIST_LIMIT: Duration = Duration::from_secs(30);
 /// The unit waits a minute for another setup.
 const LINK_LIMIT: Duration = Duration::from_secs(120);
 const REPLY_BYTES: u64 = 1 << 20;
-const SWITCHED_OFF: &str = "[setup] automatic is false";
+pub(crate) const SWITCHED_OFF: &str = "[setup] automatic is false";
 
 /// The root unit of one node.
 #[derive(Clone, Copy, Debug)]
