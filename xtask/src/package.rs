@@ -129,24 +129,40 @@ pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
     let begun = Instant::now();
     // zig compiles the old glibc here once and reuses it in later builds.
     let cache = task.cache.join("zig-cache");
+    // cargo locks its directory, so two builds at the same time need one each.
+    let directory = match arch {
+        Arch::X86_64 => task.target.clone(),
+        Arch::Aarch64 => task.target.join(arch.name()),
+    };
     let mut command = Command::new(&zig.zigbuild);
     command
         .args(["zigbuild", "--release", "--package", "kafka-node", "--bin", "kafka-node", "--target"])
         .arg(format!("{}.{CEILING}", arch.target()))
         .arg("--target-dir")
-        .arg(&task.target)
+        .arg(&directory)
         .current_dir(&task.root)
         .envs(rustc.map(|rustc| ("RUSTC", rustc)))
         .env("CARGO_ZIGBUILD_ZIG_PATH", &zig.zig)
         .env("CARGO_ZIGBUILD_CACHE_DIR", cache.join("zigbuild"))
         .env("ZIG_GLOBAL_CACHE_DIR", cache.join("zig"));
-    process::run_logged(&mut command, &task.log("zigbuild")).context("build kafka-node with zig")?;
-    let binary = task.target.join(arch.target()).join("release/kafka-node");
+    process::run_logged(&mut command, &task.log(&format!("zigbuild-{arch}"))).context("build kafka-node with zig")?;
+    let binary = directory.join(arch.target()).join("release/kafka-node");
     let newest = arch.check_alignment(&binary).and_then(|()| newest_glibc(&binary));
     let newest = newest.with_context(|| format!("check {}", binary.display()))?;
     let size = cargo::size(&binary)?;
     task.print(format!("package: {}, {size}, needs glibc {newest} ({})", binary.display(), seconds(begun.elapsed())));
     Ok(binary)
+}
+
+/// Builds the binaries for both architectures at the same time: most of each build runs on one core.
+pub fn build_both(task: &Task) -> Result<()> {
+    // Both need zig, and only one may download it.
+    fetch::zig(task)?;
+    std::thread::scope(|scope| {
+        let arm = scope.spawn(|| build(task, Arch::Aarch64));
+        let x86 = build(task, Arch::X86_64);
+        x86.and(arm.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).map(drop)
+    })
 }
 
 fn packed(task: &Task, pack: &Pack, out: PathBuf) -> Result<PathBuf> {

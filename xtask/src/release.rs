@@ -19,6 +19,8 @@ pub struct Options {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Step {
+    /// Compile for both architectures at the same time
+    Build,
     /// Build the RPM; check the size of binary and package, and the version of glibc
     Rpm,
     /// The same for the .deb
@@ -37,8 +39,9 @@ enum Step {
     Combined,
 }
 
-/// What a step does. Only the first step of each architecture compiles.
+/// What a step does. Each one compiles what it needs, so it can run alone.
 enum Work {
+    Build,
     Package(Family, Arch),
     Emulate,
     /// Install the package for x86_64 on the bed with this name, with these options of `cargo xtask testbed test`.
@@ -48,6 +51,7 @@ enum Work {
 impl Step {
     fn work(self) -> Work {
         match self {
+            Step::Build => Work::Build,
             Step::Rpm => Work::Package(Family::Rpm, Arch::X86_64),
             Step::Deb => Work::Package(Family::Deb, Arch::X86_64),
             Step::RpmAarch64 => Work::Package(Family::Rpm, Arch::Aarch64),
@@ -80,6 +84,7 @@ fn perform(task: &Task, work: Work) -> Result<String> {
         package::run(task, family, &options)
     };
     match work {
+        Work::Build => package::build_both(task).map(|()| String::new()),
         Work::Package(family, arch) => {
             let package = build(family, arch)?;
             if arch == Arch::Aarch64 {
