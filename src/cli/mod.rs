@@ -333,9 +333,9 @@ Exit codes:
     /// Upgrade Kafka on all nodes, or return to the previous release
     ///
     /// Works on any node. Every node downloads the new release if it lacks it, and checks whether it can run it; then
-    /// the command prints all steps and asks for confirmation. The nodes restart one after the other, run for the soak time, and then raise the
-    /// inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display. Without options, it shows the
-    /// last upgrade.
+    /// the command prints all steps and asks for confirmation. The nodes restart one after the other, run for the soak
+    /// time, and then raise the inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display.
+    /// Without options, it shows the last upgrade.
     #[command(after_help = "\
 Exit codes:
   0   done, or waiting for the soak time or upgrade resume;

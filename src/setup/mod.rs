@@ -285,7 +285,7 @@ pub(crate) fn will_migrate(config: &Config, next: Option<&str>) -> bool {
 }
 
 fn is_without_zookeeper(version: &str) -> bool {
-    Version::of(version).major() >= Some(4)
+    Version::of(version).is_kafka_4_or_later()
 }
 
 /// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists.

@@ -56,6 +56,11 @@ impl Version {
         self.0.first().copied()
     }
 
+    /// Whether this release of Kafka cannot run with ZooKeeper.
+    pub fn is_kafka_4_or_later(&self) -> bool {
+        self.major() >= Some(4)
+    }
+
     /// 2 and 6 for `2.6.0`.
     pub fn line(&self) -> Option<(u32, u32)> {
         Some((self.major()?, *self.0.get(1)?))

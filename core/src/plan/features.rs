@@ -95,7 +95,7 @@ pub fn newer_than(cluster: &BTreeMap<String, i16>, version: &str) -> Vec<String>
 /// The `metadata.version` of `cluster`, if this release is too new for it. Kafka 4 needs that of 3.3
 /// (`MetadataVersion.MINIMUM_VERSION`). A cluster keeps the level of its first release until an operator raises it.
 pub fn too_old_for(cluster: &BTreeMap<String, i16>, version: &str) -> Option<i16> {
-    let is_too_old = |level: &i16| Version::of(version).major() >= Some(4) && *level < METADATA_OF_3[0].1;
+    let is_too_old = |level: &i16| Version::of(version).is_kafka_4_or_later() && *level < METADATA_OF_3[0].1;
     cluster.get(METADATA).copied().filter(is_too_old)
 }
 

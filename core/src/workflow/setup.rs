@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::presence::OnlineNode;
-use crate::model::Version;
 
 /// The longest valid request has 20 bytes.
 pub const REQUEST_BYTES: u64 = 32;
@@ -152,7 +151,7 @@ impl UnitReply {
 /// What counts in place of each node's answer if the nodes cannot be asked to set themselves up. kafka-node 0.3.0 drops
 /// that request when it adds its answer.
 pub fn with_old_node(online: &[OnlineNode]) -> Option<NodeSetup> {
-    let old = online.iter().find(|it| Version::of(&it.seen.version) < Version::new(&[0, 4]))?;
+    let old = online.iter().find(|it| it.seen.is_older_than(&[0, 4]))?;
     Some(NodeSetup::impossible(format!("{} runs kafka-node {}", old.node, old.seen.version)))
 }
 

@@ -12,7 +12,6 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError}
 use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
-use crate::model::Version;
 use crate::upgrade::kraft::{proofs, secured};
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -187,8 +186,7 @@ impl<O: Operator> Command<'_, O> {
         let bridge = bridge_version(config).unwrap_or_else(|| ZOOKEEPER_RELEASE.to_owned());
         if secured::is_before_controllers(config) && secured::is_secured(config) {
             let online = self.store.presences(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
-            if let Some(old) = online.iter().flatten().find(|it| Version::of(&it.seen.version) < Version::new(&[0, 4]))
-            {
+            if let Some(old) = online.iter().flatten().find(|it| it.seen.is_older_than(&[0, 4])) {
                 let (node, version) = (&old.node, &old.seen.version);
                 let reason = format!(
                     "{node} runs kafka-node {version}, which cannot migrate a secured cluster: first update its package"
@@ -286,8 +284,8 @@ impl<O: Operator> Command<'_, O> {
     /// Why waiting for these nodes is pointless: their kafka-node is too old to know the question.
     async fn cannot_answer(&self, silent: &[&str]) -> Option<String> {
         let online = self.store.presences(REQUEST_TIMEOUT).await.ok()?;
-        let is_old = |version: &str| Version::of(version) < Version::new(&[0, 2]);
-        let old = online.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && is_old(&it.seen.version))?;
+        let old =
+            online.iter().flatten().find(|it| silent.contains(&it.node.as_str()) && it.seen.is_older_than(&[0, 2]))?;
         Some(format!(
             "{} runs kafka-node {}, which cannot upgrade Kafka: first update the kafka-node package on that node",
             old.node, old.seen.version

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::model::{NodeFacts, NodeName, Presence, Span, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence, Span, Version, WatchdogOff, Witness};
 
 use super::json;
 
@@ -104,6 +104,13 @@ pub struct PresenceSeen {
     pub version: String,
     /// The fingerprint of the node's configuration.
     pub config: String,
+}
+
+impl PresenceSeen {
+    /// Whether the node's kafka-node is older than this release.
+    pub fn is_older_than(&self, release: &[u32]) -> bool {
+        Version::of(&self.version) < Version::new(release)
+    }
 }
 
 #[cfg(test)]

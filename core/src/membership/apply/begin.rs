@@ -12,7 +12,7 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};
 use crate::membership::placement::Job;
 use crate::membership::report::NodeReport;
-use crate::model::{Presence, Version};
+use crate::model::Presence;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::setup::{SetupPlan, failures, with_old_node};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
@@ -276,7 +276,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 return Ok(Ok(Surveyed::Overtaken));
             }
             let online = self.documents.online().await.map_err(|error| error.to_string())?;
-            let is_old = |it: &&OnlineNode| Version::of(&it.seen.version) < Version::new(&[0, 4]);
+            let is_old = |it: &&OnlineNode| it.seen.is_older_than(&[0, 4]);
             if let Some(OnlineNode { node, seen, .. }) = online.iter().find(is_old).filter(|_| job.is_some()) {
                 let version = &seen.version;
                 return Ok(Err(format!(
@@ -334,7 +334,7 @@ fn silent<'a>(config: &'a Config, reports: &[NodeReport], online: &[OnlineNode])
     let report = |node: &Node| reports.iter().find(|report| report.node == node.name.as_str());
     let silent: Vec<&Node> =
         config.nodes.iter().filter(|it| report(it).is_none() && (!it.leaves || runs(it))).collect();
-    let is_old = |node: &&&Node| presence(node).is_some_and(|it| Version::of(&it.version) < Version::new(&[0, 3]));
+    let is_old = |node: &&&Node| presence(node).is_some_and(|it| it.is_older_than(&[0, 3]));
     if let Some(old) = silent.iter().find(is_old) {
         return Err(format!("{} runs a kafka-node without apply: update its package first", old.name));
     }

@@ -9,7 +9,7 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
 use crate::membership::placement::Goal;
 use crate::membership::report::NodeReport;
-use crate::model::{BrokerId, Moment, NodeName, RollVerb, Version, WorkTask};
+use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
 use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};
 
@@ -232,7 +232,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         };
         if is_doubtful(&self.updated) {
             let online = self.documents.online().await.unwrap_or_default();
-            let updated = online.iter().filter(|it| Version::of(&it.seen.version) >= Version::new(&[0, 4]));
+            let updated = online.iter().filter(|it| !it.seen.is_older_than(&[0, 4]));
             self.updated.extend(updated.map(|it| it.node.to_string()));
         }
         is_doubtful(&self.updated)

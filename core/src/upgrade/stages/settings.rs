@@ -10,7 +10,7 @@ use super::step::{Proof, Task};
 impl Upgrade {
     /// The tasks about settings before `stage`, which is the next one.
     pub(super) fn before_kafka_4(&self, stage: &Stage) -> Vec<Task> {
-        let is_4 = |kafka: &str| Version::of(kafka).major() >= Some(4);
+        let is_4 = |kafka: &str| Version::of(kafka).is_kafka_4_or_later();
         if !is_4(&self.to.kafka) || self.returns_to_zookeeper() {
             return Vec::new();
         }

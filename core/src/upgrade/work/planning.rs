@@ -126,7 +126,7 @@ impl Request {
 impl Known {
     /// Whether `to` needs a cluster without ZooKeeper, and this one still has it.
     fn migrates_for(&self, to: &str) -> bool {
-        self.has_zookeeper && Version::of(to).major() >= Some(4)
+        self.has_zookeeper && Version::of(to).is_kafka_4_or_later()
     }
 
     /// The notes about the stored settings for an upgrade to Kafka 4, unless they block it.
@@ -171,7 +171,7 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     match (is_migrating, &request.to, &known.last) {
         (false, ..) => change_of_release(request, known, to, answers),
         // This node has finished its last step already, and others have not.
-        (true, Some(_), _) if Version::of(to).major() >= Some(4) => migration(request, known, to),
+        (true, Some(_), _) if Version::of(to).is_kafka_4_or_later() => migration(request, known, to),
         (true, None, Some(undone)) => Ok(withdrawal(known, to, answers, undone)?),
         (true, ..) => Err(Refusal::Migrating.into()),
     }
@@ -225,7 +225,7 @@ fn change_of_release(
     let is_forward = request.to.is_some() && !is_downgrade;
     let raises_features = known.uses_controllers && is_forward && !lower_than(features, to).is_empty();
     let advances = raises_features || !is_downgrade && runs.iter().any(|runs| runs.kafka != to);
-    let notes = if advances && Version::of(to).major() >= Some(4) { known.judge_settings(to)? } else { Vec::new() };
+    let notes = if advances && Version::of(to).is_kafka_4_or_later() { known.judge_settings(to)? } else { Vec::new() };
     let target = target(to, &runs);
     let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
         Some(from) if from.migration == target.migration => from.clone(),
