@@ -21,6 +21,7 @@ use crate::checks::used_paths::UsedPath;
 use crate::jvm::home_paths::paths_in_home;
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::kafka_jar;
+use crate::machine::mounts;
 use crate::machine::node_release::{chosen_file, offsets_file, read_release};
 use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release, Version};
@@ -145,7 +146,7 @@ pub(super) fn download_step(machine: &Machine<'_>, download: &Download, target: 
         step(what, State::Cannot, format!("{shown} exists, but does not contain this release: move the directory away"))
     } else if machine.programs.has("curl") {
         // In that directory, the file is removed after a failure, and by the next setup after an interruption.
-        let file = temporary_name(target, "unpacking").join(".download.tgz");
+        let file = staging(target).join(".download.tgz");
         step(what, State::Change, "not installed yet".to_owned()).actions(unpack_actions(&file, Some(download), target))
     } else {
         step(what, State::Cannot, NO_CURL.to_owned())
@@ -191,7 +192,7 @@ fn in_home(machine: &Machine<'_>) -> (Option<String>, Option<PathBuf>) {
 /// Unpacks into a temporary directory next to the target. The owners and modes in the archive are ignored. Without
 /// --force-local, tar would interpret a colon in the file name as the end of a host name.
 fn unpack_actions(archive: &Path, download: Option<&Download>, target: &Path) -> Vec<Action> {
-    let staging = temporary_name(target, "unpacking");
+    let staging = staging(target);
     let (file, into) = (archive.display().to_string(), staging.display().to_string());
     let tar = ["tar", "--force-local", "--extract", "--gzip", "--no-same-owner", "--strip-components=1"];
     let extract = Action::run(&[tar.as_slice(), &["--directory", &into, "--file", &file]].concat());
@@ -208,8 +209,13 @@ fn unpack_actions(archive: &Path, download: Option<&Download>, target: &Path) ->
         ]),
     }
     actions.push(Action::run(&["chmod", "--recursive", "u=rwX,go=rX", &into]));
-    actions.push(Action::Rename(staging, target.to_path_buf()));
+    actions.push(Action::Publish(staging, target.to_path_buf()));
     actions
+}
+
+/// Where the release for `target` is downloaded and unpacked.
+pub(super) fn staging(target: &Path) -> PathBuf {
+    temporary_name(target, "unpacking")
 }
 
 fn temporary_name(path: &Path, doing: &str) -> PathBuf {
@@ -267,6 +273,7 @@ pub(super) fn relink(machine: &Machine<'_>, new: &str, in_use: &[(UsedPath, Path
         ))
     };
     let has_aside = fs::symlink_metadata(machine.root.at(&aside)).is_ok();
+    let is_mount_point = mounts::point(machine.root, home).is_some_and(|point| point == *home);
     if let Some((used, _)) = in_use.first() {
         return left(format!("the configuration uses {}, so {} stays as it is", used.path.display(), home.display()));
     }
@@ -279,6 +286,7 @@ pub(super) fn relink(machine: &Machine<'_>, new: &str, in_use: &[(UsedPath, Path
             &link.to_string_lossy(),
             &aside.to_string_lossy(),
         ])),
+        (None, false) if is_mount_point => return left(format!("{} is a mount point", home.display())),
         (None, false) => Some(Action::Rename(home.clone(), aside.clone())),
         (None, true) => return left(format!("{} is not a link, and {} exists too", home.display(), aside.display())),
     };
@@ -386,7 +394,8 @@ fn link_step(home: &Path, current_target: Option<&Path>, target: &Path) -> Setup
     // Create the link under another name and rename it, so that other processes always find the old or the new target.
     let new = temporary_name(home, "linking");
     let ln = ["ln", "--symbolic", "--force", "--no-dereference", &name.to_string_lossy(), &new.to_string_lossy()];
-    let mut step = step(State::Change, detail).actions(vec![Action::run(&ln), Action::Rename(new, home.to_path_buf())]);
+    let mut step =
+        step(State::Change, detail).actions(vec![Action::run(&ln), Action::Publish(new, home.to_path_buf())]);
     step.warnings.extend(current_target.map(|_| {
         "running services keep their Kafka version until they restart; to switch all nodes: kafka-node upgrade"
             .to_owned()

@@ -79,7 +79,9 @@ pub enum Action {
     /// Writes a file that all users can read, with its directories.
     Install(PathBuf, String),
     /// Writes the first path to disk, and renames it to the second path. After a power failure, the second path is
-    /// either unchanged or complete.
+    /// either unchanged or complete. The first path must be a temporary one: if the step fails, it is removed.
+    Publish(PathBuf, PathBuf),
+    /// Renames what existed before the setup.
     Rename(PathBuf, PathBuf),
 }
 
@@ -108,7 +110,9 @@ impl fmt::Display for Action {
                 new.lines().filter(|line| lacks(old, line)).try_for_each(|line| write!(f, "\n      + {line}"))
             }
             Action::Install(path, _) => write!(f, "write {}", path.display()),
-            Action::Rename(from, to) => write!(f, "rename {} to {}", from.display(), to.display()),
+            Action::Publish(from, to) | Action::Rename(from, to) => {
+                write!(f, "rename {} to {}", from.display(), to.display())
+            }
         }
     }
 }
@@ -187,7 +191,7 @@ impl Machine<'_> {
             if let Err(error) = done {
                 for action in &step.actions {
                     // Free the space of the incomplete files, because the disk may be full.
-                    if let Action::Rename(incomplete, _) = action {
+                    if let Action::Publish(incomplete, _) = action {
                         let _ = fs::remove_dir_all(self.root.at(incomplete));
                     }
                 }
@@ -223,10 +227,11 @@ impl Machine<'_> {
                 made.and_then(|()| write_whole(&place, text.as_bytes(), 0o644, Durability::PowerCut))
                     .map_err(|error| format!("cannot write {}: {error}", path.display()))
             }
-            Action::Rename(from, to) => {
+            Action::Publish(from, to) | Action::Rename(from, to) => {
                 let (source, place) = (self.root.at(from), self.root.at(to));
                 let parent = place.parent().unwrap_or(&place);
-                let renamed = sync(&source).and_then(|()| fs::rename(&source, &place));
+                let synced = if matches!(action, Action::Publish(..)) { sync(&source) } else { Ok(()) };
+                let renamed = synced.and_then(|()| fs::rename(&source, &place));
                 let renamed = renamed.and_then(|()| File::open(parent)?.sync_all());
                 renamed.map_err(|error| format!("cannot rename {} to {}: {error}", from.display(), to.display()))
             }

@@ -11,8 +11,7 @@ use tempfile::TempDir;
 use crate::release::release;
 use crate::setup::{apart, words};
 
-/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing. `setup` locks its program
-/// file, so each test has a copy.
+/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing.
 const PREPARE: &str = r#"cd "$3"; mkdir bin; cp "$2" bin; PATH=$PATH:$PWD/bin; export KAFKA_NODE_NAME=localhost
     name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
     mkdir -p good/4.4.0; cp $name $file
@@ -126,4 +125,19 @@ fn nodes_that_get_kafka_4_without_an_id_are_not_told_to_start() {
             ends 0 'Kafka 4 cannot start without' --kafka 4.4.0 --yes; test -z "$(grep 'to start the node' said)"
         done"#,
     );
+}
+
+/// A node that `upgrade` has switched from the directory `/opt/kafka` to Kafka 4.4.0.
+const UPGRADED: &str = r#"ends 0 changed --kafka kafka_2.13-4.3.0.tgz --yes; ends 0 changed --kafka 4.4.0 --yes
+    rm /opt/kafka; mv /opt/kafka-4.3.0 /opt/kafka; echo kafka=4.4.0 >/var/lib/kafka-node/release
+"#;
+
+#[test]
+fn the_old_release_stays_whole_if_it_cannot_be_moved() {
+    let script = r#"mount --bind /opt/kafka /opt/kafka; ends 0 '/opt/kafka is a mount point' --yes; umount /opt/kafka
+        for part in /opt/kafka/*; do mount --bind $part $part; done; mount -o remount,bind,ro /opt
+        ends 1 'cannot rename /opt/kafka' --yes; diff -r /opt/kafka kafka_2.13-4.3.0
+        umount /opt/kafka/*; mount -o remount,bind,rw /opt
+        mkfifo /opt/kafka/pipe; ends 0 '1 changed' --yes; test -p /opt/kafka-4.3.0/pipe; test -L /opt/kafka"#;
+    requests_of(&format!("{UPGRADED}{script}"));
 }
