@@ -23,7 +23,7 @@ pub(crate) mod undelivered;
 pub mod unit;
 
 use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
@@ -288,16 +288,17 @@ fn is_without_zookeeper(version: &str) -> bool {
     Version::of(version).is_kafka_4_or_later()
 }
 
-/// Prevents two setups at the same time: the program file of kafka-node is locked as long as the returned value exists.
+/// Prevents two setups at the same time: a file that only root can open is locked as long as the returned value exists.
 /// If the process dies, the kernel releases the lock.
 ///
 /// # Errors
 /// `None` if another setup has acquired the lock; otherwise the reason why the lock cannot be acquired.
 pub fn lock() -> Result<Flock<File>, Option<String>> {
-    let program =
-        File::open("/proc/self/exe").map_err(|error| Some(format!("cannot open the kafka-node program: {error}")))?;
-    Flock::lock(program, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| match errno {
+    const FILE: &str = "/run/kafka-node-setup.lock";
+    let file = File::options().append(true).create(true).mode(0o600).open(FILE);
+    let file = file.map_err(|error| Some(format!("cannot open {FILE}: {error}")))?;
+    Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| match errno {
         Errno::EWOULDBLOCK => None,
-        _ => Some(format!("cannot lock the kafka-node program: {}", errno.desc())),
+        _ => Some(format!("cannot lock {FILE}: {}", errno.desc())),
     })
 }

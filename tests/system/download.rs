@@ -141,3 +141,12 @@ fn the_old_release_stays_whole_if_it_cannot_be_moved() {
         mkfifo /opt/kafka/pipe; ends 0 '1 changed' --yes; test -p /opt/kafka-4.3.0/pipe; test -L /opt/kafka"#;
     requests_of(&format!("{UPGRADED}{script}"));
 }
+
+#[test]
+fn one_setup_runs_at_a_time_even_with_another_program_file() {
+    requests_of(
+        r#"ends 0 changed --kafka 4.4.0 --yes; test $(stat -c %a /run/kafka-node-setup.lock) = 600
+        exec 9</run/kafka-node-setup.lock; flock 9; cp bin/kafka-node bin/new; mv bin/new bin/kafka-node
+        ends 75 'another kafka-node setup' --yes"#,
+    );
+}
