@@ -27,7 +27,8 @@ pub(crate) fn written_paths_in_home(root: &HostRoot, config: &Config) -> Vec<(Us
 fn in_home(root: &HostRoot, config: &Config, paths: Vec<UsedPath>) -> Vec<(UsedPath, PathBuf)> {
     let each = paths.into_iter().filter_map(|used| {
         let rest = below_home(root, &config.kafka.home, &used.path)?;
-        (used.written || !rest.as_os_str().is_empty()).then_some((used, rest))
+        // With its own key, ZooKeeper would change its release at its next start, without any check.
+        (used.written || used.key == "[zookeeper] home" || !rest.as_os_str().is_empty()).then_some((used, rest))
     });
     each.collect()
 }

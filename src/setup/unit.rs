@@ -32,8 +32,9 @@ use super::{Machine, Request, SetupStep, State, is_without_zookeeper, release, r
 
 /// Each request can name another release, so their number is limited.
 const MOST_RELEASES: usize = 8;
-/// A download needs 300 MB while it runs.
 const LEAST_FREE: u64 = 1 << 30;
+/// What a download needs of that while it runs.
+const DOWNLOAD_BYTES: u64 = 300 << 20;
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// A step, or why it is left to the operator; `None` if there is nothing to do.
@@ -117,22 +118,27 @@ impl Machine<'_> {
             found.push(step);
         }
         let provides_files = found.iter().any(|step| matches!(step, Ok(Some(_))));
+        let mut limited = None;
         match opens.then(|| firewall::active(self.programs, config).transpose()).flatten() {
             Some(Ok(firewall)) => {
                 let Unattended { words, commands, left } = firewall.unattended(config);
                 let actions: Vec<Action> = commands.into_iter().map(Action::Run).collect();
                 found.push(Ok((!actions.is_empty()).then(|| step(words, actions))));
-                found.extend(left.map(Err));
+                found.extend(left.into_iter().map(Err));
+                limited = firewall.limited(config);
             }
             Some(Err(error)) => found.push(Err(error)),
             None => {}
         }
         let obstacles = found.iter().filter_map(|step| step.as_ref().err()).cloned().collect();
         let steps: Vec<SetupStep> = found.into_iter().flatten().flatten().collect();
+        let may_link = request.version().map(|version| self.may_link(version));
         let setup = NodeSetup {
             steps: steps.iter().map(|step| step.what.clone()).collect(),
             provides_files,
-            links: request.version().is_some_and(|version| self.may_link(version).is_ok()),
+            links: may_link == Some(Ok(())),
+            link_obstacle: may_link.and_then(Result::err),
+            limited,
             obstacles,
             failure: None,
         };
@@ -185,22 +191,20 @@ impl Machine<'_> {
         }
         let doubt = |fact: String| Err(format!("{fact}, so the disk of {} may be missing", path.display()));
         let point = mounts::point(self.root, path);
-        let mut beside = self.data_directories().filter(|(_, other)| {
-            other != path && self.root.at(other).is_dir() && mounts::point(self.root, other) == point
-        });
-        let is_empty = fs::read_dir(self.root.at(above)).is_ok_and(|mut entries| entries.next().is_none());
-        match beside.find(|(other_key, other)| *other_key == key || other.parent() == path.parent()) {
-            Some((other_key, other)) if other_key == key => {
-                doubt(format!("{} is on the same file system", other.display()))
-            }
-            None if point.as_ref().is_none_or(|point| point == Path::new("/")) => {
-                doubt("it would be on the root file system".to_owned())
-            }
-            _ if is_empty && mounts::point(self.root, &above.join("..")) == point => {
-                doubt(format!("{} is empty and no mount point", above.display()))
-            }
-            Some(_) | None => Ok(()),
+        let beside =
+            || self.data_directories().filter(|(_, other)| other != path && mounts::point(self.root, other) == point);
+        if let Some((_, other)) = beside().find(|(other_key, _)| *other_key == key) {
+            return doubt(format!("{} is on the same file system", other.display()));
         }
+        let has_sibling = beside().any(|(_, other)| other.parent() == path.parent() && self.root.at(&other).is_dir());
+        if !has_sibling && point.as_ref().is_none_or(|point| point == Path::new("/")) {
+            return doubt("it would be on the root file system".to_owned());
+        }
+        let is_empty = fs::read_dir(self.root.at(above)).is_ok_and(|mut entries| entries.next().is_none());
+        if is_empty && mounts::point(self.root, &above.join("..")) == point {
+            return doubt(format!("{} is empty and no mount point", above.display()));
+        }
+        Ok(())
     }
 
     fn data_directories(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
@@ -243,7 +247,8 @@ impl Machine<'_> {
         }
         let parent = target.parent().unwrap_or(&target);
         root_only::require(self.root, parent)?;
-        if let Some(space) = space(&self.root.at(parent)).filter(|space| space.free < LEAST_FREE) {
+        let taken = if self.root.at(release::staging(&target)).exists() { DOWNLOAD_BYTES } else { 0 };
+        if let Some(space) = space(&self.root.at(parent)).filter(|space| space.free < LEAST_FREE - taken) {
             return Err(format!("{} has only {} free", parent.display(), size(space.free)));
         }
         let download = Download::of(Path::new(version), mirrors, None)?.ok_or("the version is invalid")?;

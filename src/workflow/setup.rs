@@ -47,12 +47,21 @@ enum NoReply {
 impl RootUnit<'_> {
     /// What the unit would do for the files, or for an upgrade to Kafka `version`.
     pub async fn list(&self, version: Option<&str>) -> NodeSetup {
+        self.try_list(version, LIST_LIMIT).await.unwrap_or_else(NodeSetup::impossible)
+    }
+
+    /// Fails if the unit has not replied yet.
+    async fn try_list(&self, version: Option<&str>, limit: Duration) -> Result<NodeSetup, String> {
         if version.is_some_and(|version| !is_plain_version(version)) {
-            return NodeSetup::impossible("only Apache's releases are downloaded");
+            return Ok(NodeSetup::impossible("only Apache's releases are downloaded"));
         }
-        match self.ask(&UnitRequest::List(version.map(str::to_owned)), LIST_LIMIT).await {
-            Ok(setup) => NodeSetup { links: setup.links && self.require_no_path_in_home().is_ok(), ..setup },
-            Err(NoReply::Yet(reason) | NoReply::Ever(reason)) => NodeSetup::impossible(reason),
+        match self.ask(&UnitRequest::List(version.map(str::to_owned)), limit).await {
+            Ok(setup) => Ok(match setup.links.then(|| self.require_no_path_in_home()) {
+                Some(Err(reason)) => NodeSetup { links: false, link_obstacle: Some(reason), ..setup },
+                Some(Ok(())) | None => setup,
+            }),
+            Err(NoReply::Yet(reason)) => Err(reason),
+            Err(NoReply::Ever(reason)) => Ok(NodeSetup::impossible(reason)),
         }
     }
 
@@ -62,7 +71,7 @@ impl RootUnit<'_> {
     /// It has not finished within `limit`, and continues.
     pub async fn run(&self, version: Option<&str>, limit: Duration) -> Result<NodeSetup, String> {
         // The unit does not know which directories are new.
-        let listed = self.list(version).await;
+        let listed = self.try_list(version, limit.min(LIST_LIMIT)).await?;
         if listed.steps.is_empty() {
             return Ok(listed);
         }
@@ -90,11 +99,6 @@ impl RootUnit<'_> {
 
     /// The unit reads no secret, so it does not know all paths.
     fn require_no_path_in_home(&self) -> Result<(), String> {
-        // ZooKeeper would change its release at its next start, without any check.
-        if self.files.this_node().roles.zookeeper && self.files.zookeeper.home.as_ref() == Some(&self.files.kafka.home)
-        {
-            return Err("it is [zookeeper] home too".to_owned());
-        }
         let mut paths = [self.files, self.running].into_iter().flat_map(|it| paths_in_home(&HostRoot::machine(), it));
         paths.next().map_or(Ok(()), |(used, _)| Err(format!("the configuration uses {}", used.path.display())))
     }
@@ -201,6 +205,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_unit_that_has_not_listed_its_steps_has_not_finished() {
+        let root = tempfile::tempdir().expect("a directory");
+        let _silent = UnixListener::bind(root.path().join("run-setup.socket")).expect("bound");
+        let config = config(root.path(), "['/old']", "");
+        let unit = RootUnit { running: &config, files: &config };
+        assert!(unit.run(Some("4.4.0"), Duration::from_millis(10)).await.is_err());
+    }
+
+    #[tokio::test]
     async fn a_link_waits_for_another_setup_and_spares_a_secret_in_the_old_release() {
         let root = tempfile::tempdir().expect("a directory");
         let (root, requests) = (root.path(), unit(root.path(), true));
@@ -212,7 +225,8 @@ mod tests {
         assert!(RootUnit { files: &shared, ..unit }.link("4.4.0").await.is_ok_and(|refusal| refusal.is_some()));
         let files = config(root, "['/old']", "properties.'x.password' = { file = '@/kafka/pw' }");
         let unit = RootUnit { files: &files, ..unit };
-        assert!(!unit.list(Some("4.4.0")).await.links);
+        let listed = unit.list(Some("4.4.0")).await;
+        assert!(!listed.links && listed.link_obstacle.is_some_and(|it| it.ends_with("kafka/pw")));
         assert!(unit.link("4.4.0").await.is_ok_and(|refusal| refusal.is_some_and(|it| it.ends_with("kafka/pw"))));
         assert_eq!(requests.try_iter().collect::<String>(), "list 4.4.0\nlink 4.4.0\nlist 4.4.0\n");
     }

@@ -44,6 +44,10 @@ fn a_directory_without_its_disk_or_with_files_is_left_alone() {
         dirs /kafka-node-test-$$; asks list 'would be on the root file system'
         disk /mnt/full; touch /mnt/full/file; dirs /mnt/full; leaves '' '/mnt/full is not empty'
         dirs /mnt/forgotten/kafka; leaves '' '/mnt/kafka is on the same file system'
+        install -d -o kafka /mnt/controller
+        echo "controller = { combined = false, data_dir = '/mnt/controller' }" >/etc/kafka-node/conf.d/y.toml
+        dirs /mnt/kafka2; leaves '' '/mnt/kafka is on the same file system'; rm /etc/kafka-node/conf.d/y.toml
+        disk /mnt/both; dirs "/mnt/both/a', '/mnt/both/b"; leaves '' '/mnt/both/b is on the same file system'
         disk /mnt/srv; mkdir /mnt/srv/two
         for path in /mnt/srv/two /mnt/srv/two/kafka; do dirs $path; leaves '' '/mnt/srv/two is empty and no mount point'; done
         dirs /opt; leaves '' 'is a system directory'
@@ -64,7 +68,7 @@ fn root_does_not_act_on_a_path_that_the_service_can_replace() {
         echo "kafka.properties.'metadata.log.dir' = '/mnt/to-first/log'" >>$drop_in
         echo run | kafka-node setup-unit 2>&1 | tee said; grep -q 'runuser .* /mnt/to-first/log' said
         rm $drop_in; cp -r kafka_2.13-4.4.0 /opt/kafka-4.4.0; chmod -R go-w /opt/kafka-4.4.0; chown kafka /opt/kafka-4.4.0/bin/*
-        leaves 4.4.0 '"setup":{}'; asks 'link 4.4.0' 'kafka-server-start.sh does not belong to root'
+        leaves 4.4.0 '"link_obstacle"'; asks 'link 4.4.0' 'kafka-server-start.sh does not belong to root'
         chown -R root /opt/kafka-4.4.0; chown kafka /opt/kafka/libs; asks 'link 4.4.0' '4.3.0/libs does not belong to root'
         rm -r /opt/kafka-4.4.0; chmod 1777 /opt; leaves 4.4.0 'other users than root may write /opt'
         asks 'link 4.4.0' '"failure":"other users than root may write /opt'"#,
@@ -92,13 +96,14 @@ fn a_later_release_is_downloaded_and_linked_only_on_request() {
         mkfifo -m 666 /var/lib/kafka-node/release
         leaves 3.9.1 'older than the 4.3.0'; asks 'link 4.4.0' 'does not contain Kafka 4.4.0'
         for n in 1 2 3 4 5 6 7; do mkdir /opt/kafka-3.0.$n; done; leaves 4.4.0 'remove an old one'; rmdir /opt/kafka-3.0.?
-        mount -o remount,size=900m /opt; leaves 4.4.0 '/opt has only'; mount -o remount,size=2g /opt
+        mount -o remount,size=900m /opt; leaves 4.4.0 '/opt has only'
+        mkdir /opt/.kafka-4.4.0.unpacking; asks 'list 4.4.0' '"steps"'; mount -o remount,size=2g /opt
         asks 'list 4.4.0' '"steps":["download Kafka 4.4.0 to /opt/kafka-4.4.0"],"provides_files":true,"links":true'
         asks 'run 4.4.0' '"setup":{}'; diff -r /opt/kafka-4.4.0 kafka_2.13-4.4.0; is /opt/kafka-4.4.0 'root:root 755'
         leaves 4.4.0 '"setup":{"links":true}'; test $(readlink /opt/kafka) = kafka-4.3.0
         for version in 4.4.0 4.4.0 4.3.0; do asks "link $version" '"setup":{}'; test $(readlink /opt/kafka) = kafka-$version; done
-        echo "kafka.class_path = ['/opt/kafka/config']" >$drop_in; leaves 4.4.0 '"setup":{}'; asks 'link 4.4.0' 'the configuration uses /opt/kafka/config'
-        rm $drop_in /opt/kafka; mv /opt/kafka-4.3.0 /opt/kafka; leaves 4.4.0 '"setup":{}'; asks 'link 4.4.0' 'is no link'"#;
+        echo "kafka.class_path = ['/opt/kafka/config']" >$drop_in; leaves 4.4.0 '"link_obstacle"'; asks 'link 4.4.0' 'the configuration uses /opt/kafka/config'
+        rm $drop_in /opt/kafka; mv /opt/kafka-4.3.0 /opt/kafka; leaves 4.4.0 '"link_obstacle"'; asks 'link 4.4.0' 'is no link'"#;
     assert_eq!(requests_on_node(script), ["/empty/.tgz.sha512", "/good/.tgz.sha512", "/good/.tgz"]);
 }
 
@@ -121,5 +126,15 @@ fn a_bundle_is_given_away_only_while_it_belongs_to_root() {
         chown root $bundle/kafka.login; leaves '' '"setup":{}'
         mkdir -m 700 /mnt/private; cp -r $bundle /mnt/private/; echo "security.bundle = '/mnt/private/localhost'" >>$drop_in
         leaves '' 'is not beside the configuration'"#,
+    );
+}
+
+#[test]
+fn a_secured_port_that_the_operator_has_restricted_is_named() {
+    requests_on_node(
+        r#"echo 'security.enabled = true' >$drop_in; kafka-node cert create
+        cp -a /usr/sbin /mnt/; mount --bind /mnt/sbin /usr/sbin
+        printf '#!/bin/sh\necho Status: active; echo 9094/tcp ALLOW IN 10.0.0.0/8\n' >ufw; install ufw /mnt/sbin/
+        asks list '"limited":"TCP 9094 is not open to all clients and nodes: 9094/tcp ALLOW IN 10.0.0.0/8"'"#,
     );
 }

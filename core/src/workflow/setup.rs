@@ -98,6 +98,12 @@ pub struct NodeSetup {
     /// The unit can point `[kafka] home` to another release.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub links: bool,
+    /// Why it cannot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub link_obstacle: Option<String>,
+    /// The rules of the operator that keep some clients or nodes from a port. They stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limited: Option<String>,
     /// Why the unit leaves something to the operator. That matters only if the node needs it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<String>,
@@ -141,7 +147,8 @@ impl UnitReply {
             None => self.setup,
         };
         setup.obstacles.truncate(MOST_REASONS);
-        for reason in setup.obstacles.iter_mut().chain(&mut setup.failure) {
+        let NodeSetup { obstacles, failure, link_obstacle, limited, .. } = &mut setup;
+        for reason in obstacles.iter_mut().chain(failure).chain(link_obstacle).chain(limited) {
             *reason = reason.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(REASON_CHARS).collect();
         }
         setup

@@ -81,3 +81,14 @@ fn a_link_changes_only_after_the_end_and_is_tried_once() {
         }
     }
 }
+
+#[test]
+fn the_end_says_why_a_node_was_not_linked() {
+    let refuses = |_: &str| NodeSetup { link_obstacle: Some("it is a directory".to_owned()), ..NodeSetup::default() };
+    let mut upgrade = planned("3.9.1", false, refuses).expect("a plan").upgrade.started("a", "", "");
+    while upgrade.stage().is_some() {
+        assert_eq!(upgrade.link_lines(), [""; 0]);
+        upgrade.advance("");
+    }
+    assert_eq!(upgrade.link_lines(), ["n1 could not link [kafka] home: it is a directory"]);
+}

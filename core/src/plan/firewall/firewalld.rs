@@ -92,6 +92,17 @@ impl Zone {
         found
     }
 
+    /// Why this zone's rules for the nodes may have no effect. From version 1.0 on, firewalld judges a packet only by
+    /// the zone that has its source.
+    pub(super) fn nodes_elsewhere(&self, config: &Config) -> Option<String> {
+        let others: Vec<String> = self.present.iter().filter(|rule| rule.starts_with(FROM)).cloned().collect();
+        let (sources, _) = others.first()?.strip_prefix(FROM)?.split_once(" => ")?;
+        let is_closed = |(service, port): (&str, u16)| service != KAFKA && self.access(&others, port) == Access::Closed;
+        needed(config).into_iter().any(is_closed).then(|| {
+            format!("the nodes in {sources} belong to another zone than {}: name that one with setup --zone", self.name)
+        })
+    }
+
     /// The ports that are open only to some addresses, in words; `None` if there are none.
     pub fn limited(&self, config: &Config) -> Option<String> {
         let is_limited = |(service, port): &(&str, u16)| {

@@ -35,8 +35,8 @@ pub struct Unattended {
     /// What the commands do, if there are any.
     pub words: String,
     pub commands: Vec<Vec<String>>,
-    /// Why a port stays closed.
-    pub left: Option<String>,
+    /// Why a port may stay closed.
+    pub left: Vec<String>,
 }
 
 impl Firewall {
@@ -76,10 +76,14 @@ impl Firewall {
         let to_nodes = ports(&|(source, _)| source.is_some()).map(|ports| format!("TCP {ports} to the nodes"));
         let to_all = ports(&|it| it.0.is_none() && !is_left(it)).map(|ports| format!("TCP {ports} to all"));
         let parts: Vec<String> = to_nodes.into_iter().chain(to_all).collect();
-        let zone = if let Firewall::Firewalld(zone) = self { format!("'s zone {}", zone.name) } else { String::new() };
+        let (zone, elsewhere) = match self {
+            Firewall::Firewalld(zone) => (format!("'s zone {}", zone.name), zone.nodes_elsewhere(config)),
+            Firewall::Ufw(_) => (String::new(), None),
+        };
+        let without_login = ports(&is_left).map(|ports| format!("TCP {ports} would be open to all without a login"));
         Unattended {
             words: format!("open {} in {}{zone}", parts.join(" and "), self.name()),
-            left: ports(&is_left).map(|ports| format!("TCP {ports} would be open to all without a login")),
+            left: without_login.into_iter().chain(elsewhere).collect(),
             commands: found.into_iter().filter(|it| !is_left(it.0)).map(|(_, command)| command).collect(),
         }
     }
@@ -177,6 +181,8 @@ mod tests {
         assert_eq!(broker[0], "open TCP 2181 to the nodes in ufw", "the probes of a machine without ZooKeeper");
         let secured = unattended("[security]\nenabled = true", ufw("2000:4000/tcp ALLOW IN 192.0.2.2"));
         assert_eq!(secured[0], "open TCP 9094 to all in ufw");
+        let banned = "Anywhere DENY IN 203.0.113.5\n2000:4000/tcp ALLOW IN 192.0.2.2";
+        assert_eq!(unattended("[security]\nenabled = true", ufw(banned)), secured, "a ban is not about this port");
     }
 
     #[test]
@@ -192,6 +198,9 @@ mod tests {
         let commands = [format!("firewall-cmd {rule}"), format!("firewall-cmd --permanent {rule}")];
         assert_eq!(unattended(kraft, firewalld(&["kafka"], &["kafka"]))[1..], commands);
         assert_eq!(unattended(kraft, firewalld(&["kafka", "9093/tcp"], &["kafka"])), [""; 0], "the operator's rule");
+        let rules = &["kafka", "from 192.0.2.0/24 => 2181/tcp"];
+        let elsewhere = unattended(kraft, firewalld(rules, rules));
+        assert!(elsewhere[3].contains("192.0.2.0/24") && elsewhere[3].contains("setup --zone"), "{elsewhere:#?}");
     }
 
     #[test]

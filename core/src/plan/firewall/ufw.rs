@@ -7,6 +7,8 @@ use crate::config::Config;
 
 use super::{KAFKA, Opening, OtherNodes, contains, listed, needed, words};
 
+const ALL_PORTS: (u16, u16) = (0, u16::MAX);
+
 /// The rules of an active ufw for incoming TCP connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ufw {
@@ -51,7 +53,7 @@ impl Ufw {
     pub(super) fn openings(&self, config: &Config) -> Vec<Opening> {
         let mut openings = Vec::new();
         for (service, port) in needed(config).into_iter().filter(|_| !self.allows_by_default) {
-            if service == KAFKA && self.of_port(port).next().is_none() {
+            if service == KAFKA && self.of_port(port).all(Rule::is_ban) {
                 openings.push((None, port));
                 continue;
             }
@@ -105,6 +107,11 @@ impl Ufw {
 }
 
 impl Rule {
+    /// It shuts some addresses out of the whole machine, so it says nothing about who may reach a port.
+    fn is_ban(&self) -> bool {
+        !self.allows && self.source.is_some() && self.ports == [ALL_PORTS]
+    }
+
     /// Parses a line such as `10.0.2.4 2181,2888:2890/tcp (Profile) on eth0  ALLOW IN  10.0.2.0/24  # comment`. `None`
     /// if it is no rule for TCP connections from other machines.
     fn parse(line: &str) -> Option<Rule> {
@@ -125,7 +132,7 @@ impl Rule {
         };
         let ports = to.iter().find(is_ports).map(|ports| ports.split(',').filter_map(range).collect());
         Some(Rule {
-            ports: ports.unwrap_or_else(|| vec![(0, u16::MAX)]),
+            ports: ports.unwrap_or_else(|| vec![ALL_PORTS]),
             allows: action == "ALLOW",
             source: from.iter().find(is_address).map(|source| (*source).to_owned()),
             is_ipv6: line.contains("(v6)"),

@@ -22,7 +22,10 @@ impl Upgrade {
     /// The planned upgrade, after which the nodes change their links if their `answers` say that they can.
     pub fn with_links(mut self, answers: &[CheckAnswer]) -> Upgrade {
         for progress in &mut self.nodes {
-            progress.link = answers.iter().any(|it| it.node == progress.node && it.setup.links).then_some(Link::Due);
+            progress.link =
+                answers.iter().find(|it| it.node == progress.node).and_then(|CheckAnswer { setup, .. }| {
+                    if setup.links { Some(Link::Due) } else { setup.link_obstacle.clone().map(Link::Failed) }
+                });
         }
         self
     }
@@ -53,7 +56,7 @@ impl Upgrade {
     /// What is not as planned yet.
     pub fn link_lines(&self) -> Vec<String> {
         let due = self.links_due().map(|node| format!("{node} links [kafka] home as soon as kafka-node runs there"));
-        let failed = self.nodes.iter().filter_map(|it| match &it.link {
+        let failed = self.nodes.iter().filter(|_| self.state == RollState::Done).filter_map(|it| match &it.link {
             Some(Link::Failed(reason)) => Some(format!("{} could not link [kafka] home: {reason}", it.node)),
             Some(Link::Due | Link::Done) | None => None,
         });
