@@ -97,8 +97,9 @@ impl Zone {
     pub(super) fn nodes_elsewhere(&self, config: &Config) -> Option<String> {
         let others: Vec<String> = self.present.iter().filter(|rule| rule.starts_with(FROM)).cloned().collect();
         let (sources, _) = others.first()?.strip_prefix(FROM)?.split_once(" => ")?;
-        let is_closed = |(service, port): (&str, u16)| service != KAFKA && self.access(&others, port) == Access::Closed;
-        needed(config).into_iter().any(is_closed).then(|| {
+        let of_quorum = needed(config).into_iter().filter(|(service, _)| *service != KAFKA).map(|(_, port)| port);
+        let of_broker = config.this_node().listeners_for_nodes().map(|listener| listener.bind.port);
+        of_quorum.chain(of_broker).any(|port| self.access(&others, port) == Access::Closed).then(|| {
             format!("the nodes in {sources} belong to another zone than {}: name that one with setup --zone", self.name)
         })
     }

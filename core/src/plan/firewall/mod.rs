@@ -201,6 +201,10 @@ mod tests {
         let rules = &["kafka", "from 192.0.2.0/24 => 2181/tcp"];
         let elsewhere = unattended(kraft, firewalld(rules, rules));
         assert!(elsewhere[3].contains("192.0.2.0/24") && elsewhere[3].contains("setup --zone"), "{elsewhere:#?}");
+        let rules = &["kafka", "from 192.0.2.0/24 => 2000-9093/tcp"];
+        assert_eq!(unattended("", firewalld(rules, rules)), [""; 0]);
+        let secured = unattended("[security]\nenabled = true", firewalld(rules, rules));
+        assert!(secured.iter().any(|it| it.contains("setup --zone")), "the brokers' port counts too: {secured:#?}");
     }
 
     #[test]

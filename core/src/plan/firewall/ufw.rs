@@ -74,7 +74,7 @@ impl Ufw {
         for (service, port) in needed(config) {
             let for_all = self.of_port(port).find(|rule| rule.source.is_none() && !rule.is_conditional);
             let is_open = for_all.map_or(self.allows_by_default, |rule| rule.allows);
-            let of_clients = self.of_port(port).filter(|_| service == KAFKA && !is_open);
+            let of_clients = self.of_port(port).filter(|rule| service == KAFKA && !is_open && !rule.is_ban());
             let of_nodes = self.addresses().into_iter().filter_map(|address| self.deciding(port, address));
             let limits: Vec<&Rule> = of_clients.chain(of_nodes.filter(|rule| !rule.allows)).collect();
             ports.extend((!limits.is_empty()).then_some(port));
@@ -183,7 +183,7 @@ mod tests {
         let unrelated = "22/tcp (OpenSSH)  ALLOW IN  Anywhere\n22/tcp (OpenSSH (v6))  ALLOW IN  Anywhere (v6)\n\
                          9092/udp  ALLOW IN  Anywhere\nAnywhere  ALLOW IN  192.0.2.0/24/udp\n\
                          Anywhere on lo  ALLOW IN  Anywhere\n9092  ALLOW OUT  Anywhere\n9092  ALLOW FWD  Anywhere\n";
-        for rules in ["", unrelated] {
+        for rules in ["", unrelated, "Anywhere  DENY IN  203.0.113.5"] {
             let (opened, limited) = judged("deny", rules);
             assert_eq!(opened, [&["9092 all"][..], &QUORUM].concat());
             assert_eq!(limited, "");
