@@ -57,9 +57,7 @@ pub async fn examine(loaded: &Config) -> NodeReport {
         (report.setup, ()) = tokio::join!(unit.list(None), try_ports(&mut report, &config));
         // The unit does not know the mount points of earlier starts.
         report.setup.provides_files &= !report.needs_setup.iter().any(|reason| reason.ends_with(NOT_MOUNTED));
-        // Every client has to move to the secured port.
-        let secures = config.security.enabled && !running.security.enabled;
-        report.notes.extend(report.setup.limited.take().filter(|_| secures));
+        report.notes.extend(report.limits_for_moving_clients().filter(|_| config.security.enabled));
     }
     report
 }

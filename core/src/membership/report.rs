@@ -86,6 +86,12 @@ impl NodeReport {
         })
     }
 
+    /// The operator's firewall rules that matter if the node is secured: every client has to move to the secured port
+    /// before the old ones close.
+    pub fn limits_for_moving_clients(&self) -> Option<String> {
+        self.setup.limited.clone().filter(|_| self.security[0] < SecurityPhase::Closed)
+    }
+
     /// The JVM, the key and the running value of each property that gets another value, as far as `restarts` names it.
     pub fn changes(&self) -> impl Iterator<Item = (Role, &str, &str)> {
         let reasons = self.restarts.iter().flat_map(|restart| restart.reasons.iter().map(|it| (restart.role, it)));

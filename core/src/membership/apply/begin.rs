@@ -313,9 +313,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 self.planner.tell(&format!("waiting for the answer of {silent}"));
             }
             let mut reasons = vec![format!("kafka-node does not answer on {silent}: {SILENT}")];
-            reasons.extend(reports.iter().find(|it| !it.setup.obstacles.is_empty()).map(|it| {
-                format!("{}: for a new node, run kafka-node setup there{}", it.node, it.setup.why_not_automatic())
-            }));
+            reasons.extend(setup::hints_for_new_nodes(&reports));
             Err(refused(job, &reasons).to_string())
         };
         question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|reason| refused(job, &[reason]))

@@ -25,6 +25,35 @@ pub fn due(config: &Config, reports: &[NodeReport], is_complete: bool) -> Option
     Some(if refusals.is_empty() { Ok(plan) } else { Err(refusals) })
 }
 
+/// What may keep a new node from answering. The nodes tend to be alike, so one stands for all.
+pub(super) fn hints_for_new_nodes(reports: &[NodeReport]) -> Vec<String> {
+    let by_hand = of_nodes(reports).find(|(_, setup)| !setup.obstacles.is_empty()).map(|(node, setup)| {
+        format!("{node}: for a new node, run kafka-node setup there{}", setup.why_not_automatic())
+    });
+    let own_rules = of_nodes(reports).find_map(|(node, setup)| {
+        Some(format!("{node}: your own firewall rules must admit a new node ({})", setup.limited.as_ref()?))
+    });
+    by_hand.into_iter().chain(own_rules).collect()
+}
+
 pub(super) fn of_nodes(reports: &[NodeReport]) -> impl Iterator<Item = (&str, &NodeSetup)> {
     reports.iter().map(|report| (report.node.as_str(), &report.setup))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::security::SecurityPhase::{Closed, Open, Used};
+
+    #[test]
+    fn own_firewall_rules_are_named_for_a_new_node_and_until_the_old_ports_are_closed() {
+        let setup = NodeSetup { limited: Some("only 192.0.2.2".to_owned()), ..NodeSetup::default() };
+        let report = NodeReport { node: "n2".to_owned(), setup, ..NodeReport::default() };
+        let is_noted = |security| NodeReport { security, ..report.clone() }.limits_for_moving_clients().is_some();
+        assert_eq!([[Open, Open], [Used, Closed], [Closed, Closed]].map(is_noted), [true, true, false]);
+        assert_eq!(
+            hints_for_new_nodes(&[NodeReport::default(), report]),
+            ["n2: your own firewall rules must admit a new node (only 192.0.2.2)"]
+        );
+    }
 }
