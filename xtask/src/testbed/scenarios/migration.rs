@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::release::{ask, begin, ended, measured, runs, unpack};
+use super::release::{ask, begin, ended, linked, measured, runs, unpack};
 use crate::load::{PLAIN, Tools};
 use crate::testbed::bed::{Bed, Kafka};
 use crate::testbed::{self, power};
@@ -50,6 +50,8 @@ pub fn fast(bed: &Bed<'_>) -> Result<String> {
 fn through(bed: &Bed<'_>, options: &[&str]) -> Result<String> {
     let (_, to) = prepare(bed)?;
     let cost = measured(bed, &[&["--to", &to, "--soak", "0", "--through"], options].concat())?;
+    // The root unit holds the lock of setup while it changes the link.
+    linked(bed, &to)?;
     runs(bed, &to)?;
     bed.on_all_nodes(|node| {
         node.all_jvms()?; // ZooKeeper has stopped
