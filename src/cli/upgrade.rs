@@ -289,7 +289,7 @@ fn conclude(upgrade: &Upgrade, standing: Standing, until_soak: bool) -> Option<E
             let mut lines =
                 [vec![format!("the upgrade is done: all nodes run {}", upgrade.to)], upgrade.link_lines()].concat();
             lines.extend(Some(upgrade.unlinked().join(", ")).filter(|nodes| !nodes.is_empty()).map(|nodes| {
-                format!("next, run on {nodes} as root: kafka-node setup; it makes [kafka] home a link to this release. It restarts nothing")
+                format!("the JVMs need no link. For the tools of this release in [kafka] home, run on {nodes} as root: kafka-node setup; it makes the link where that is safe, and restarts nothing")
             }));
             lines.extend(upgrade.leaves_zookeeper.then(|| {
                 "kafka-node.toml still describes ZooKeeper. Before you add or replace a machine, run kafka-node setup on one node, copy the file to the others, and run kafka-node apply".to_owned()

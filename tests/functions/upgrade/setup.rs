@@ -90,5 +90,5 @@ fn the_end_says_why_a_node_was_not_linked() {
         assert_eq!(upgrade.link_lines(), [""; 0]);
         upgrade.advance("");
     }
-    assert_eq!(upgrade.link_lines(), ["n1 could not link [kafka] home: it is a directory"]);
+    assert_eq!(upgrade.link_lines(), ["n1 has left [kafka] home as it was: it is a directory"]);
 }

@@ -57,7 +57,7 @@ impl Upgrade {
     pub fn link_lines(&self) -> Vec<String> {
         let due = self.links_due().map(|node| format!("{node} links [kafka] home as soon as kafka-node runs there"));
         let failed = self.nodes.iter().filter(|_| self.state == RollState::Done).filter_map(|it| match &it.link {
-            Some(Link::Failed(reason)) => Some(format!("{} could not link [kafka] home: {reason}", it.node)),
+            Some(Link::Failed(reason)) => Some(format!("{} has left [kafka] home as it was: {reason}", it.node)),
             Some(Link::Due | Link::Done) | None => None,
         });
         due.chain(failed).collect()

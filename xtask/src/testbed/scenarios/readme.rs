@@ -134,7 +134,7 @@ impl<'a> Readme<'a> {
         let line = self.line("kafka-node upgrade ")?.replacen(&to, &format!("{to} --soak 0 --through"), 1);
         let said = typed(wide.node(1), &line)?;
         let time = seconds(begun.elapsed());
-        ensure!(said.contains("the upgrade is done") && !said.contains("next, run on"), said);
+        ensure!(said.contains("the upgrade is done") && !said.contains("as root: kafka-node setup"), said);
         runs(&wide, &to)?;
         linked(&wide, &to)?;
         let again = typed(wide.node(1), "kafka-node apply")?;
