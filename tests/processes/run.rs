@@ -51,13 +51,17 @@ fn a_jvm_that_dies_is_started_again_and_the_status_says_why() {
     assert_ne!(first, second);
     assert_eq!(again["services"]["zookeeper"]["last_exit"]["cause"], "signal");
     assert_eq!(again["services"]["zookeeper"]["last_exit"]["detail"], "SIGKILL that kafka-node did not send");
-    // After the second short run, the restart backoff is long enough to be observed.
-    node::kill(second, "KILL");
-    let pause = node.status_with("backoff", |status| status["services"]["zookeeper"]["state"] == "backoff");
+    // Each short run makes the next pause longer, so even a slow observer sees one.
+    let pause = node.status_with("backoff", |status| {
+        if status["node"]["ready"] == true {
+            node::kill(node.jvm(status), "KILL");
+        }
+        status["services"]["zookeeper"]["state"] == "backoff"
+    });
     assert_eq!(pause["waiting_for"][0]["code"], "backoff");
     assert_eq!(pause["node"]["ready"], false);
     node.status_with("ready at last", |status| {
-        status["node"]["ready"] == true && status["services"]["zookeeper"]["restarts"] == 2
+        status["node"]["ready"] == true && status["services"]["zookeeper"]["restarts"].as_u64() >= Some(2)
     });
     node.terminate();
     assert_eq!(node.end(), 0);
@@ -69,12 +73,19 @@ fn a_jvm_that_ignores_sigterm_is_killed_after_its_grace_and_the_end_is_not_calle
     node.run();
     let pid = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
     node.terminate();
-    let stopping = node.status_with("stopping", |status| status["node"]["state"] == "stopping");
-    assert_eq!(stopping["waiting_for"][0]["code"], "zookeeper-stopping", "{stopping}");
     assert_eq!(node.end(), 1);
     assert!(!is_running(pid));
     let log = node.log();
     assert!(log.contains("SIGKILL to zookeeper"), "{log}");
+
+    // With this grace, the stop lasts until the test has seen it.
+    std::fs::create_dir(node.path("conf.d")).expect("made");
+    std::fs::write(node.path("conf.d/grace.toml"), "stop.grace = '5m'").expect("written");
+    node.run();
+    node.status_with("ready", |status| status["node"]["ready"] == true);
+    node.terminate();
+    let stopping = node.status_with("stopping", |status| status["node"]["state"] == "stopping");
+    assert_eq!(stopping["waiting_for"][0]["code"], "zookeeper-stopping", "{stopping}");
 }
 
 #[test]
