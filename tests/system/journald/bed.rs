@@ -3,6 +3,7 @@
 //!
 //! All processes are children of the test and exit at the end of their stdin. So even a killed test leaves none behind.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
@@ -173,14 +174,24 @@ impl Bed {
         PathBuf::from(format!("/proc/{}/root/{inside}", self.keeper.child.id()))
     }
 
+    /// The files of the journal.
+    fn files(&self) -> BTreeSet<PathBuf> {
+        let list = |dir| std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path());
+        list(self.path("run/log/journal")).flat_map(list).collect()
+    }
+
     /// All entries of the test's senders in the journal, oldest first.
     pub fn entries(&self) -> Vec<Value> {
         let mut command = self.systemd.command(&self.systemd.journalctl);
         command.arg("-D").arg(self.path("run/log/journal"));
-        let out = command
-            .args(["-o", "json", "--all", "--no-pager", "-q", "_TRANSPORT=journal"])
-            .output()
-            .expect("journalctl");
+        command.args(["-o", "json", "--all", "--no-pager", "-q", "_TRANSPORT=journal"]);
+        // A new journald renames the file of a killed one. journalctl misses that file if it has listed the old name.
+        let out = loop {
+            let (files, out) = (self.files(), command.output().expect("journalctl"));
+            if files == self.files() {
+                break out;
+            }
+        };
         let text = String::from_utf8_lossy(&out.stdout);
         let all = text
             .lines()
