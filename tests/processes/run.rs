@@ -14,6 +14,8 @@ mod settings;
 mod stops;
 mod watchdog;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
@@ -52,8 +54,9 @@ fn a_jvm_that_dies_is_started_again_and_the_status_says_why() {
     assert_eq!(again["services"]["zookeeper"]["last_exit"]["cause"], "signal");
     assert_eq!(again["services"]["zookeeper"]["last_exit"]["detail"], "SIGKILL that kafka-node did not send");
     // Each short run makes the next pause longer, so even a slow observer sees one.
+    let killed = RefCell::new(BTreeSet::from([first]));
     let pause = node.status_with("backoff", |status| {
-        if status["node"]["ready"] == true {
+        if status["node"]["ready"] == true && killed.borrow_mut().insert(node.jvm(status)) {
             node::kill(node.jvm(status), "KILL");
         }
         status["services"]["zookeeper"]["state"] == "backoff"
@@ -61,7 +64,7 @@ fn a_jvm_that_dies_is_started_again_and_the_status_says_why() {
     assert_eq!(pause["waiting_for"][0]["code"], "backoff");
     assert_eq!(pause["node"]["ready"], false);
     node.status_with("ready at last", |status| {
-        status["node"]["ready"] == true && status["services"]["zookeeper"]["restarts"].as_u64() >= Some(2)
+        status["node"]["ready"] == true && status["services"]["zookeeper"]["restarts"] == killed.borrow().len()
     });
     node.terminate();
     assert_eq!(node.end(), 0);
@@ -78,9 +81,9 @@ fn a_jvm_that_ignores_sigterm_is_killed_after_its_grace_and_the_end_is_not_calle
     let log = node.log();
     assert!(log.contains("SIGKILL to zookeeper"), "{log}");
 
-    // With this grace, the stop lasts until the test has seen it.
+    // ZooKeeper's longest grace lets even a slow observer see the stop.
     std::fs::create_dir(node.path("conf.d")).expect("made");
-    std::fs::write(node.path("conf.d/grace.toml"), "stop.grace = '5m'").expect("written");
+    std::fs::write(node.path("conf.d/grace.toml"), "stop.grace = '30s'").expect("written");
     node.run();
     node.status_with("ready", |status| status["node"]["ready"] == true);
     node.terminate();
