@@ -135,7 +135,10 @@ pub(super) fn broker_down(node: &str) -> String {
 /// `blocked` is another node that cannot reach this one.
 pub(super) fn node_refusals(report: &NodeReport, blocked: Option<&NodeReport>) -> Vec<String> {
     let NodeReport { node, needs_setup, problems, setup, .. } = report;
-    let firewall = blocked.map(|other| format!("its firewall or the network blocks {}", other.node));
+    let rules =
+        setup.limited.as_ref().map(|rules| format!("; also check your own rules, which setup leaves ({rules})"));
+    let firewall =
+        blocked.map(|other| format!("its firewall or the network blocks {}{}", other.node, rules.unwrap_or_default()));
     let reasons: Vec<String> = needs_setup.iter().cloned().chain(firewall).collect();
     match reasons.join("; ") {
         reasons if reasons.is_empty() => problems.iter().map(|problem| format!("{node}: {problem}")).collect(),

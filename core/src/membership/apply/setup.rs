@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::membership::report::NodeReport;
+use crate::model::Role;
 use crate::workflow::setup::{NodeSetup, SetupPlan};
 
 use super::planning::{differing_files, node_refusals};
@@ -30,8 +31,12 @@ pub(super) fn hints_for_new_nodes(reports: &[NodeReport]) -> Vec<String> {
     let by_hand = of_nodes(reports).find(|(_, setup)| !setup.obstacles.is_empty()).map(|(node, setup)| {
         format!("{node}: for a new node, run kafka-node setup there{}", setup.why_not_automatic())
     });
-    let own_rules = of_nodes(reports).find_map(|(node, setup)| {
-        Some(format!("{node}: your own firewall rules must admit a new node ({})", setup.limited.as_ref()?))
+    let of_quorum = reports.iter().filter(|report| report.runs.iter().any(|role| *role != Role::Kafka));
+    let own_rules = of_quorum.chain(reports).find_map(|NodeReport { node, setup, .. }| {
+        Some(format!(
+            "{node}: for a new node, check that your own firewall rules admit it ({})",
+            setup.limited.as_ref()?
+        ))
     });
     by_hand.into_iter().chain(own_rules).collect()
 }
@@ -45,15 +50,33 @@ mod tests {
     use super::*;
     use crate::config::security::SecurityPhase::{Closed, Open, Used};
 
+    fn limited(node: &str) -> NodeReport {
+        let setup = NodeSetup { limited: Some("only 192.0.2.2".to_owned()), ..NodeSetup::default() };
+        NodeReport { node: node.to_owned(), setup, ..NodeReport::default() }
+    }
+
     #[test]
     fn own_firewall_rules_are_named_for_a_new_node_and_until_the_old_ports_are_closed() {
-        let setup = NodeSetup { limited: Some("only 192.0.2.2".to_owned()), ..NodeSetup::default() };
-        let report = NodeReport { node: "n2".to_owned(), setup, ..NodeReport::default() };
+        let report = limited("n2");
         let is_noted = |security| NodeReport { security, ..report.clone() }.limits_for_moving_clients().is_some();
         assert_eq!([[Open, Open], [Used, Closed], [Closed, Closed]].map(is_noted), [true, true, false]);
         assert_eq!(
             hints_for_new_nodes(&[NodeReport::default(), report]),
-            ["n2: your own firewall rules must admit a new node (only 192.0.2.2)"]
+            ["n2: for a new node, check that your own firewall rules admit it (only 192.0.2.2)"]
         );
+    }
+
+    #[test]
+    fn a_brokers_rules_do_not_hide_those_of_the_quorum() {
+        let controller = NodeReport { runs: vec![Role::Controller], ..limited("n3") };
+        assert!(hints_for_new_nodes(&[limited("n2"), controller])[0].starts_with("n3: "));
+    }
+
+    #[test]
+    fn a_node_that_blocks_another_names_the_rules_that_setup_leaves() {
+        let refusals = node_refusals(&limited("n2"), Some(&limited("n3")));
+        let reason =
+            "its firewall or the network blocks n3; also check your own rules, which setup leaves (only 192.0.2.2)";
+        assert_eq!(refusals, [format!("n2: run kafka-node setup there first: {reason}")]);
     }
 }
