@@ -95,7 +95,7 @@ kafka-node does not start, and a running one keeps its old configuration. `kafka
 - Durations have a unit: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`. So do sizes: `\"512m\"`, `\"2g\"`.
 - Data directories must exist and belong to the service's user; `kafka-node setup` creates them.
 - In the path of a key, `{node}` becomes the node's name.
-- In a property, `{name}`, `{address}` and `{id}` become those of the node: `\"EXTERNAL://{name}.example.com:9094\"`.
+- In a property, `{name}`, `{address}` and `{id}` become those of the node: `\"EXTERNAL://{name}.example.com:19092\"`.
   `${name}` stays, and so do passwords outside `sasl.jaas.config`.
 - In `jvm_options` they need a template: `[{ template = \"-Djava.rmi.server.hostname={name}\" }]`.
 - If `heap` is a size, `jvm_options` cannot set the heap.
