@@ -392,9 +392,13 @@ impl Node<'_> {
     }
 
     /// Process id and start time of each JVM, one in a line. The JVM that writes an archive of classes is no service.
+    /// Nor is one without a command line: it is exiting, and may have been such a JVM.
     pub fn jvms(&self) -> Result<String> {
         self.shell(
-            "for p in $(pgrep -u kafka -x java); do grep -qz -e -Xshare:dump /proc/$p/cmdline || echo $p $(cut -d' ' -f22 /proc/$p/stat); done",
+            r"for p in $(pgrep -u kafka -x java); do case $(cat /proc/$p/cmdline 2>/dev/null | tr '\0' ' ') in
+                '' | *-Xshare:dump*) ;;
+                *) echo $p $(cut -d' ' -f22 /proc/$p/stat) ;;
+            esac; done",
         )
     }
 
