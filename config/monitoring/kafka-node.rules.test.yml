@@ -205,3 +205,14 @@ tests:
         exp_alerts:
           - exp_labels: {"instance": "a:9645", "service": "kafka", "reason": "disk-stalled", "severity": "critical"}
             exp_annotations: {summary: "a data directory of kafka on a:9645 does not complete writes; run kafka-node why on that node for its path"}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_loss{instance=\"a:9645\",loss=\"records-truncated\",topic=\"orders\",partition=\"3\"}", values: "_ _ 1+0x9 stale"}
+    alert_rule_test:
+      - {alertname: KafkaRecordsLost, eval_time: 0m}
+      - alertname: KafkaRecordsLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "loss": "records-truncated", "topic": "orders", "partition": "3", "severity": "critical"}
+            exp_annotations: {summary: "records-truncated: the broker on a:9645 has lost records of orders-3; run kafka-node why on that node for the number of partitions and the remedy"}
+      - {alertname: KafkaRecordsLost, eval_time: 13m}

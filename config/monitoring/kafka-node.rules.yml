@@ -41,6 +41,10 @@ groups:
         expr: kafka_node_waiting_seconds{reason="disk-stalled"}
         labels: {severity: critical}
         annotations: {summary: "a data directory of {{ $labels.service }} on {{ $labels.instance }} does not complete writes; run kafka-node why on that node for its path"}
+      - alert: KafkaRecordsLost
+        expr: kafka_node_loss == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.loss }}: the broker on {{ $labels.instance }} has lost records of {{ $labels.topic }}-{{ $labels.partition }}; run kafka-node why on that node for the number of partitions and the remedy"}
       - alert: KafkaPartitionsOffline
         expr: max(kafka_node_offline_partitions) > 0
         for: 1m

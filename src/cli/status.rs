@@ -77,7 +77,12 @@ pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
     let render = |report: &StatusReport| match json {
         true => format!(
             "{:#}",
-            json!({"node": report.node, "waiting_for": report.waiting_for, "troubles": report.troubles})
+            json!({
+                "node": report.node,
+                "waiting_for": report.waiting_for,
+                "troubles": report.troubles,
+                "losses": report.losses,
+            })
         ),
         false => {
             let ask =
@@ -183,6 +188,9 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
     if !report.troubles.is_empty() {
         let _ = write!(text, "\nproblems in the logs\n{}", table(&problems(report, now), "  "));
     }
+    if !report.losses.is_empty() {
+        let _ = write!(text, "\nlost records\n{}", table(&losses(report, now), "  "));
+    }
     let members = report.services.members().filter_map(|(role, it)| Some((role, it.last_exit.as_ref()?)));
     let kafka = report.services.kafka.as_ref().and_then(|it| Some((Role::Kafka, it.last_exit.as_ref()?)));
     for (name, exit) in members.chain(kafka) {
@@ -220,9 +228,10 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
     text
 }
 
-/// Only the reasons to wait, and the known problems in the logs.
+/// Only the reasons to wait, the known problems in the logs, and the recent losses.
 fn as_reasons(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
-    let rows: Vec<Row> = reasons(report, colours).into_iter().chain(problems(report, now)).collect();
+    let rows: Vec<Row> =
+        reasons(report, colours).into_iter().chain(problems(report, now)).chain(losses(report, now)).collect();
     match rows.is_empty() {
         true => format!("nothing to wait for: {}", headline(report, colours)),
         // Some reasons, such as a held lock, do not keep the node from being ready.
@@ -278,6 +287,15 @@ fn problems(report: &StatusReport, now: SystemTime) -> Vec<Row> {
         let (records, last) = (it.records, age(&it.last, now));
         let text = format!("{}: {} (in {records} log records, last {last} ago)", it.code, it.text);
         [vec![format!("{}:", it.service), text], vec![String::new(), format!("help: {}", it.remedy)]]
+    });
+    rows.collect()
+}
+
+/// The recent losses of records, each with a line of help.
+fn losses(report: &StatusReport, now: SystemTime) -> Vec<Row> {
+    let rows = report.losses.iter().flat_map(|it| {
+        let text = format!("{}: {} (last {} ago)", it.code, it.text, age(&it.last, now));
+        [vec![format!("{}:", Role::Kafka), text], vec![String::new(), format!("help: {}", it.remedy)]]
     });
     rows.collect()
 }
@@ -418,6 +436,21 @@ kafka:  too-many-open-files: the limit of open files is reached (in 304 log reco
 kafkanode1 (id 1) is ready: serving; in sync
 ",
         );
+    }
+
+    #[test]
+    fn a_loss_is_shown_but_leaves_the_node_healthy() {
+        let json = concat!(
+            r#"{"node":{"name":"n1","id":1,"state":"ready","ready":true,"status":"serving","since":"","supervisor_pid":11},"#,
+            r#""services":{},"waiting_for":[],"events":[],"losses":[{"code":"records-lost","text":"gone; partition t-0","#,
+            r#""remedy":"produce","since":"","last":"2026-01-01T00:03:09Z","partitions":["t-0"],"partition_count":1}]}"#
+        );
+        let report: StatusReport = serde_json::from_str(json).expect("a report");
+        let now = from_rfc3339("2026-01-01T00:03:12Z").expect("a time");
+        let why = "kafka:  records-lost: gone; partition t-0 (last 3 s ago)\n        help: produce\nn1 (id 1) is ready: serving\n";
+        assert_eq!(as_reasons(&report, now, Colours::Off), why);
+        assert!(as_text(&report, now, Colours::Off).contains("\nlost records\n  kafka:  records-lost: gone"));
+        assert!(obstacles(&report).is_empty());
     }
 
     #[test]

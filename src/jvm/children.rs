@@ -23,7 +23,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use crate::logs::entries::Journal;
-use crate::logs::{ReportedTrouble, Step};
+use crate::logs::{Losses, ReportedTrouble, Step};
 use crate::machine::host::uptime;
 use crate::machine::proc::ProcessId;
 use crate::model::{Moment, Priority, Progress, Role, Roles, RunId, SessionId};
@@ -72,6 +72,7 @@ fn sync_snapshots(data: &Path) -> io::Result<()> {
 pub struct Children {
     plan: Arc<Plan>,
     journal: Journal,
+    losses: Losses,
     writer: RunWriter,
     events: mpsc::Sender<Event>,
     runs: BTreeMap<Role, RunHandle>,
@@ -97,13 +98,20 @@ struct RunHandle {
 
 impl Children {
     /// Contains no processes yet. The events of later ones go to `events`. Requires a tokio runtime.
-    pub fn new(plan: Arc<Plan>, journal: Journal, runs: Arc<RunStore>, events: mpsc::Sender<Event>) -> Children {
+    pub fn new(
+        plan: Arc<Plan>,
+        journal: Journal,
+        losses: Losses,
+        runs: Arc<RunStore>,
+        events: mpsc::Sender<Event>,
+    ) -> Children {
         let writer = RunWriter::new(runs, journal.clone());
         let secrets = plan.config.secret_values().into_iter().map(String::into_bytes).collect();
         Children {
             acceptor: Arc::new(AcceptorLog::new(plan.config.security.closing_ports.clone())),
             plan,
             journal,
+            losses,
             writer,
             events,
             runs: BTreeMap::new(),
@@ -191,6 +199,7 @@ impl Children {
             journal: self.journal.clone(),
             writer: self.writer.clone(),
             watches: watches.clone(),
+            losses: self.losses.clone(),
             acceptor: is_watched.then(|| Arc::clone(&self.acceptor)),
             secrets: Arc::clone(&self.secrets),
         };
@@ -396,7 +405,10 @@ mod tests {
         let journal = log::start(JournalChoice::Stderr, log::Source { broker: None, fold_after: 200 }, || None);
         let (runs, _) = RunStore::open(dir).expect("a record");
         let (events, receiver) = mpsc::channel(16);
-        (Children::new(Arc::new(plan), journal.expect("a log thread"), Arc::new(runs), events), receiver)
+        (
+            Children::new(Arc::new(plan), journal.expect("a log thread"), Losses::default(), Arc::new(runs), events),
+            receiver,
+        )
     }
 
     fn on_a_loop<T>(test: impl Future<Output = T>) -> T {

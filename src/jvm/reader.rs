@@ -15,11 +15,11 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::logs::entries::Journal;
 use crate::logs::{
-    EvidenceWatch, Framer, Lines, LogRecord, QUIET, RecordHandler, ReportedTrouble, StartupWatch, Step, lock,
-    session_of,
+    EvidenceWatch, Framer, Lines, LogRecord, Losses, QUIET, RecordHandler, ReportedTrouble, StartupWatch, Step,
+    TruncationWatch, lock, session_of,
 };
 use crate::machine::proc::ProcessTag;
-use crate::model::{Evidence, Priority, Progress, Role, RunId, SessionId};
+use crate::model::{Evidence, LossKind, Priority, Progress, Role, RunId, SessionId};
 
 use super::acceptor::AcceptorLog;
 use super::{
@@ -65,6 +65,8 @@ pub struct Reader {
     pub framer: Framer,
     pub journal: Journal,
     pub watches: Watches,
+    pub truncations: TruncationWatch,
+    pub losses: Losses,
     /// Takes the records about new connections, if the JVM logs them for kafka-node.
     pub acceptor: Option<Arc<AcceptorLog>>,
     /// Receives the ZooKeeper sessions that the output names.
@@ -144,6 +146,9 @@ struct OutputParser {
 
 impl RecordHandler for Reader {
     fn record(&mut self, record: &LogRecord<'_>) {
+        if let Some(partition) = self.truncations.record(record) {
+            self.losses.report(LossKind::Truncated, vec![partition]);
+        }
         if record.priority != Priority::Debug || !self.notes_connection(record.message) {
             self.journal.record(self.role, self.run, record);
         }
@@ -272,6 +277,8 @@ mod tests {
                 framer: Framer::stdout(),
                 journal: journal.clone(),
                 watches: Watches::new(role),
+                truncations: TruncationWatch::default(),
+                losses: Losses::default(),
                 acceptor,
                 sessions: mpsc::unbounded_channel().0,
                 check_now: Arc::default(),

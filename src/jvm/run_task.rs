@@ -15,8 +15,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::checks::{preflight, spec_for_start, tmpdir_option};
 use crate::cluster::watch::removed_directories;
-use crate::logs::Framer;
 use crate::logs::entries::Journal;
+use crate::logs::{Framer, Losses, TruncationWatch};
 use crate::machine::host::HostRoot;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
@@ -67,6 +67,7 @@ pub struct RunTask {
     pub journal: Journal,
     pub writer: RunWriter,
     pub watches: Watches,
+    pub losses: Losses,
     pub acceptor: Option<Arc<AcceptorLog>>,
     /// Secret values of the configuration, to be masked in the JVM's output.
     pub secrets: Arc<[Vec<u8>]>,
@@ -216,6 +217,8 @@ impl RunTask {
                 framer: framer.masking(self.secrets.to_vec()),
                 journal: self.journal.clone(),
                 watches: self.watches.clone(),
+                truncations: TruncationWatch::default(),
+                losses: self.losses.clone(),
                 acceptor: self.acceptor.clone(),
                 sessions: sender.clone(),
                 check_now: Arc::clone(&process.check_now),

@@ -2,7 +2,8 @@
 //!
 //! `lines` splits the bytes into lines, `framing` joins lines into records, `flow` keeps as many records as journald
 //! accepts, and `log` writes them on a thread of its own. `evidence` and `signatures.toml` determine what the output
-//! says about an exit. `jvm::reader` supplies the bytes. The texts that kafka-node itself reports are in `model`.
+//! says about an exit, and `truncation` finds the `losses` of acknowledged records in it. `jvm::reader` supplies the
+//! bytes. The texts that kafka-node itself reports are in `model`.
 //!
 //! A *record* is one log message with its stack trace. An *entry* is what journald receives. A *run* is one JVM
 //! process. A *trouble* is a known problem from `signatures.toml`.
@@ -16,19 +17,23 @@ mod java;
 mod journal;
 mod lines;
 pub mod log;
+mod losses;
 pub(crate) mod oneshot;
 mod partial_record;
 mod record;
 mod startup;
 mod troubles;
+mod truncation;
 
 pub use evidence::{EvidenceWatch, LAST_LINE_CAP, LAST_LINES, NEAR, ReportedTrouble, session_of, signatures};
 pub use flow::{Counts, DROP_WAIT, ENTRIES, FOLD_PAUSE, FOLD_WINDOW, FOLDS, Flow, FlowConfig, Limit, TEXT_BYTES};
 pub use framing::{Framer, QUIET, RECORD_CAP, RecordHandler};
 pub use lines::{LINE_CAP, Lines};
+pub use losses::Losses;
 pub use record::{Entry, LogRecord, Origin, readable};
 pub use startup::{StartupWatch, Step};
 pub use troubles::{Trouble, Troubles};
+pub(crate) use truncation::TruncationWatch;
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -50,6 +50,7 @@ const BOOT_CHARS: usize = 8;
 
 /// Longest text of an entry, in bytes. A notice may list any number of brokers or quote a path.
 const TEXT_CAP: usize = 2048;
+pub(super) const LOSS: &str = "loss";
 const STEP: &str = "step";
 const SUPERVISOR_START: &str = "supervisor-start";
 const SUPERVISOR_END: &str = "supervisor-end";
@@ -75,6 +76,8 @@ struct HistoryState {
     lines: VecDeque<String>,
     /// The latest entries, written or not, oldest first.
     recent: VecDeque<Entry>,
+    /// The losses that earlier supervisors have recorded, until they are taken.
+    losses: Vec<Entry>,
     /// Entries that were dropped because too many waited, since this number was last reported.
     lost: u64,
     /// `finish` was called: no more entries are accepted.
@@ -97,9 +100,13 @@ impl History {
         }
         let before = stored.entries.iter().rfind(|entry| entry.is_of_supervisor()).cloned();
         stored.entries.retain(|entry| !entry.is_step());
+        let losses = stored.entries.iter().filter(|entry| entry.kind == LOSS).cloned().collect();
         let skipped = stored.entries.len().saturating_sub(RECENT);
-        let state =
-            HistoryState { recent: stored.entries.into_iter().skip(skipped).collect(), ..HistoryState::default() };
+        let state = HistoryState {
+            recent: stored.entries.into_iter().skip(skipped).collect(),
+            losses,
+            ..HistoryState::default()
+        };
         let boot = boot_id().ok().map(|id| id.chars().take(BOOT_CHARS).collect());
         let shared = Arc::new(HistoryQueue { state: Mutex::new(state), changed: Condvar::new(), boot, before });
         let (writer, state_dir) = (Arc::clone(&shared), state_dir.to_owned());
@@ -135,6 +142,11 @@ impl History {
     /// Records that this supervisor exits: see [`Entry::supervisor_end`].
     pub fn supervisor_ends(&self, at: &str, cause: &str, text: &str) {
         self.note(Entry::supervisor_end(at, own_pid(), cause, text));
+    }
+
+    /// The entries about lost records that were stored when the history was opened, oldest first.
+    pub(crate) fn take_losses(&self) -> Vec<Entry> {
+        std::mem::take(&mut lock(&self.shared.state).losses)
     }
 
     pub fn recent(&self) -> Vec<Entry> {
@@ -329,8 +341,8 @@ pub struct Entry {
     /// When it happened, RFC 3339 in UTC to the millisecond, by the system clock at that time.
     pub at: String,
     /// What happened: `start` and `end` of a JVM, `terminate` and `kill` (SIGTERM and SIGKILL to a JVM), `adopt`,
-    /// `health`, `fence`, `stop` of the node, `lock`, `roll`, `supervisor-start`, `supervisor-end`; and `step`, the
-    /// progress of a JVM's startup.
+    /// `health`, `fence`, `stop` of the node, `lock`, `roll`, `loss` of records, `supervisor-start`, `supervisor-end`;
+    /// and `step`, the progress of a JVM's startup.
     pub kind: String,
     /// The service that the entry is about; none if it is about the node or the supervisor.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -350,6 +362,11 @@ pub struct Entry {
     /// The boot in which it happened: the first eight characters of the kernel's boot ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot: Option<String>,
+    /// Only for a loss: its first partitions as `TOPIC-INDEX`, and the number of all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition_count: Option<usize>,
 }
 
 /// The history's entry for `notice`; `None` if only the journal keeps the notice. Only this function decides that, and

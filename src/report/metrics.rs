@@ -2,7 +2,7 @@
 //! report. `http` serves the text at `/metrics`. Pure.
 //!
 //! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none
-//! for topics or clients.
+//! for clients, and none for topics except for the few partitions that a loss names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -47,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 51] = [
+pub static METRICS: [Metric; 53] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -188,6 +188,19 @@ pub static METRICS: [Metric; 51] = [
     gauge("kafka_node_leaders", "Partitions that this broker leads", |report| partitions(report, |it| it.leads)),
     gauge("kafka_node_preferred_leaders", "Partitions whose preferred leader is this broker", |report| {
         partitions(report, |it| it.preferred)
+    }),
+    gauge(
+        "kafka_node_loss_partitions",
+        "Partitions that lost records on this broker, by code; for 24 hours",
+        |report| report.losses.iter().map(|it| (labels(&[("loss", &it.code)]), it.partition_count as f64)).collect(),
+    ),
+    gauge("kafka_node_loss", "1 for each partition that lost records; at most 20 for each code", |report| {
+        let named = report.losses.iter().flat_map(|it| it.partitions.iter().map(|name| (&it.code, name)));
+        let sample = |(code, name): (&String, &String)| {
+            let (topic, index) = name.rsplit_once('-')?;
+            Some((labels(&[("loss", code), ("topic", topic), ("partition", index)]), 1.0))
+        };
+        named.filter_map(sample).collect()
     }),
     gauge("kafka_node_process_resident_bytes", "Resident memory of a process", |report| {
         processes(report, |it| it.memory as f64)
@@ -374,6 +387,7 @@ mod tests {
             history: Vec::new(),
             figures: Figures { disks, happened, ..Figures::default() },
             troubles: Vec::new(),
+            losses: Vec::new(),
             watchdog: WatchdogReport { off: Some(off), exhausted: vec![text.to_owned()], ..WatchdogReport::default() },
         }
     }

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod figures;
 pub mod history;
 pub(crate) mod http;
+pub(crate) mod losses;
 pub mod metrics;
 pub(crate) mod page;
 pub(crate) mod peers;

@@ -15,6 +15,7 @@ use crate::supervisor::{NodeView, ServiceView};
 
 use super::figures::Figures;
 use super::history::Entry;
+use super::losses::LossReport;
 use super::watchdog::WatchdogReport;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct StatusReport {
     pub troubles: Vec<TroubleReport>,
     #[serde(default)]
     pub watchdog: WatchdogReport,
+    /// The records that the broker has lost in the last 24 hours, by kind; omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<LossReport>,
 }
 
 /// Since when each service waits for each reason, by the reason's code.
@@ -241,6 +245,7 @@ impl StatusReport {
             figures,
             troubles,
             watchdog,
+            losses: Vec::new(),
         }
     }
 }

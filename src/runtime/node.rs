@@ -159,7 +159,8 @@ impl Node {
         let last_run = found.runs.iter().map(|past| past.run.next()).max().unwrap_or(RunId(0));
         let first_run = RunId(u64::try_from(seed.as_millis()).unwrap_or_default()).max(last_run);
         let rng = Rng::new(u64::try_from(seed.as_nanos()).unwrap_or_default() ^ u64::from(std::process::id()));
-        let mut children = Children::new(Arc::clone(&plan), reporter.journal.clone(), runs, sender);
+        let mut children =
+            Children::new(Arc::clone(&plan), reporter.journal.clone(), reporter.losses.clone(), runs, sender);
         let keep: Vec<_> = running.iter().map(|record| (record.role, record.run)).collect();
         let adopted = adopt(&plan, running, started, &mut children, &mut reporter);
         if let Err(error) = remove_stale_pipes(&state_dir, &keep) {
@@ -268,6 +269,7 @@ impl Node {
                 Wakeup::Tick => {
                     self.refresh_facts();
                     self.refresh_voters();
+                    self.reporter.announce_losses();
                     self.reporter.update_troubles(self.children.troubles());
                     status_outdated = true;
                 }
@@ -375,8 +377,9 @@ impl Node {
         checked.is_ok()
     }
 
-    /// Closes the ZooKeeper session.
-    pub(super) async fn close(self) {
+    /// Reports the last losses, and closes the ZooKeeper session.
+    pub(super) async fn close(mut self) {
+        self.reporter.announce_losses();
         let old_port = async {
             if let Some(watch) = self.old_port {
                 watch.close().await;

@@ -16,7 +16,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::jvm::RunStore;
 use crate::logs::entries::Journal;
-use crate::logs::{Entry, ReportedTrouble, Step, Troubles};
+use crate::logs::{Entry, Losses, ReportedTrouble, Step, Troubles};
 use crate::machine::clock::{Clock, rfc3339_millis};
 use crate::machine::node_lock::StartError;
 use crate::machine::proc::NODE_TAG;
@@ -26,6 +26,7 @@ use crate::report::ask::{Control, ControlRequest};
 use crate::report::figures::{LogFigures, Tally, TroubleFigures};
 use crate::report::history::{self, History, entry_of};
 use crate::report::http;
+use crate::report::losses::RecentLosses;
 use crate::report::status::{EventReport, NodeReport, StatusReport, TroubleReport, Waits};
 use crate::supervisor::NodeView;
 
@@ -59,6 +60,9 @@ pub struct Reporter {
     /// Number of history entries by kind, service and cause.
     happened: BTreeMap<[String; 3], u64>,
     troubles: Troubles,
+    /// Accepts losses of records from any thread.
+    pub losses: Losses,
+    recent_losses: RecentLosses,
 }
 
 impl Reporter {
@@ -96,6 +100,7 @@ impl Reporter {
         };
         Ok(Reporter {
             identity,
+            recent_losses: RecentLosses::of_history(&history.take_losses()),
             clock,
             child,
             journal,
@@ -110,6 +115,7 @@ impl Reporter {
             waits: Waits::new(),
             happened: BTreeMap::new(),
             troubles: Troubles::default(),
+            losses: Losses::default(),
         })
     }
 
@@ -139,11 +145,21 @@ impl Reporter {
         }
         let at = rfc3339_millis(SystemTime::now());
         if let Some(entry) = entry_of(&at, notice) {
-            let [service, cause] = [&entry.service, &entry.cause].map(|word| word.clone().unwrap_or_default());
-            *self.happened.entry([entry.kind.clone(), service, cause]).or_default() += 1;
-            self.history.note(entry);
+            self.add_to_history(entry);
         }
         self.remember(EventReport::of_notice(at, notice));
+    }
+
+    /// Logs the losses since the last call, and stores them for `status` and the history.
+    pub fn announce_losses(&mut self) {
+        for (kind, partitions) in self.losses.take() {
+            let at = rfc3339_millis(SystemTime::now());
+            let Some((entry, text)) = self.recent_losses.add(&at, kind, &partitions) else { continue };
+            self.journal.send(Entry { event: Some(EventId::LOSS), ..Entry::own(Priority::Error, text) });
+            let event = EventReport::new(at, Priority::Error, Some(Role::Kafka), entry.text.clone());
+            self.remember(EventReport { code: entry.cause.clone(), ..event });
+            self.add_to_history(entry);
+        }
     }
 
     /// Logs a message of the runtime itself and stores it for `status`.
@@ -205,7 +221,14 @@ impl Reporter {
             records: trouble.total,
         });
         report.figures.troubles = records.collect();
+        report.losses = self.recent_losses.shown(&rfc3339_millis(SystemTime::now()));
         report
+    }
+
+    fn add_to_history(&mut self, entry: history::Entry) {
+        let [service, cause] = [&entry.service, &entry.cause].map(|word| word.clone().unwrap_or_default());
+        *self.happened.entry([entry.kind.clone(), service, cause]).or_default() += 1;
+        self.history.note(entry);
     }
 
     fn remember(&mut self, event: EventReport) {

@@ -148,6 +148,7 @@ fn of_program(group: Group) -> BTreeSet<String> {
         Group::Node => {
             let mut codes = model(include_str!("../../core/src/model/reason.rs"), &["WaitReason"]);
             codes.extend(of_check());
+            codes.extend(model(include_str!("../../core/src/model/loss.rs"), &["LossKind"]));
             codes.extend(signatures().map(|signature| signature.code.to_owned()));
             codes
         }
@@ -155,7 +156,7 @@ fn of_program(group: Group) -> BTreeSet<String> {
         Group::End => model(include_str!("../../core/src/model/exit.rs"), &["ExitCause", "HangKind", "SignalReason"]),
         Group::History => {
             // `kafka-node history` prints a boot between two entries; it is not stored.
-            let others = ["STEP", "SUPERVISOR_START", "SUPERVISOR_END"].map(|name| constant(HISTORY, name));
+            let others = ["LOSS", "STEP", "SUPERVISOR_START", "SUPERVISOR_END"].map(|name| constant(HISTORY, name));
             entries_of_history().map(|(kind, _)| kind).chain(others).chain(["boot"]).map(str::to_owned).collect()
         }
         Group::Exit => {

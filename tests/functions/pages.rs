@@ -244,6 +244,7 @@ fn every_key_of_the_status_is_on_its_page() {
         ("report/status", ""),
         ("report/figures", ""),
         ("report/watchdog", ""),
+        ("report/losses", ""),
         ("report/history", "Entry "),
         ("../core/src/model/watchdog", "WatchdogOff "),
         ("../core/src/model/cluster_state", "ClusterStop "),

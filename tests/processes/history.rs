@@ -62,6 +62,7 @@ fn entries() -> impl Strategy<Value = Entry> {
             text,
             lived_ms,
             boot,
+            ..Entry::default()
         },
     )
 }

@@ -32,6 +32,7 @@ pub mod documents;
 mod exit;
 mod fields;
 mod id;
+mod loss;
 mod machine;
 mod notice;
 mod outcome;
@@ -57,6 +58,7 @@ pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
 pub use id::{BrokerId, DirectoryId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
+pub use loss::LossKind;
 pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
 pub use outcome::{

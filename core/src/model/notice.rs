@@ -108,6 +108,7 @@ impl EventId {
     pub const BUDGET_EXHAUSTED: EventId = EventId(0xea5aef95_d6644ddb_8ecb3ca4_dec2bfc8);
     pub const DISK_STALLED: EventId = EventId(0x505e6867_9fc145fb_be46a3aa_868e1352);
     pub const DISK_RECOVERED: EventId = EventId(0xad51d921_a3aa4bba_b3e8dd92_bcd5a707);
+    pub const LOSS: EventId = EventId(0x6f8ab2cc_99b753a1_ecb4e6e7_4cdfe961);
     pub const FAULT: EventId = EventId(0x91bd4da8_42444eba_a6ba1e68_3568ea3e);
 }
 

@@ -363,7 +363,8 @@ fn reasons(node: &NodeSeen, local: &StatusReport, is_read: bool) -> Vec<SafetyMe
                 .troubles
                 .iter()
                 .map(|it| of(&it.service, &it.code, &format!("{}. Help: {}", it.text, it.remedy)));
-            waits.chain(troubles).collect()
+            let losses = report.losses.iter().map(|it| message(&it.code, format!("{}. Help: {}", it.text, it.remedy)));
+            waits.chain(troubles).chain(losses).collect()
         }
         (None, Some(presence)) if presence.healthy || ["", Presence::STOPPING].contains(&presence.status.as_str()) => {
             node.facts.gone_back().map(|text| message("former-settings", text)).collect()

@@ -1,0 +1,53 @@
+//! The ways in which a broker loses records, each with its code, sentence and remedy. A loss is an event, not a reason
+//! to wait: it keeps no node from being ready or safe to stop.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LossKind {
+    /// A follower has truncated its log below its high watermark.
+    Truncated,
+    /// The broker starts without the records of a partition that has no other replica.
+    OnlyReplica,
+    /// The broker starts without the records of a partition, because the operator has overridden the guard.
+    Overridden,
+}
+
+impl LossKind {
+    pub const ALL: [LossKind; 3] = [LossKind::Truncated, LossKind::OnlyReplica, LossKind::Overridden];
+
+    pub fn code(self) -> &'static str {
+        match self {
+            LossKind::Truncated => "records-truncated",
+            LossKind::OnlyReplica => "records-lost",
+            LossKind::Overridden => "records-abandoned",
+        }
+    }
+
+    /// What happened. The partitions follow it.
+    pub fn cause(self) -> &'static str {
+        match self {
+            LossKind::Truncated => "the broker truncated acknowledged records, because the leader did not have them",
+            LossKind::OnlyReplica => "the broker started without its records, and no other replica has them",
+            LossKind::Overridden => {
+                "the broker started without its records, because an operator overrode the guard; other replicas \
+                 truncate theirs if it becomes the leader"
+            }
+        }
+    }
+
+    pub fn remedy(self) -> &'static str {
+        match self {
+            LossKind::Truncated => {
+                "if a stopped broker has a replica, copy its directories of these partitions before it starts; \
+                 otherwise produce the records again; check the offsets of the consumer groups"
+            }
+            LossKind::OnlyReplica => {
+                "keep the old disk if it can still be read; otherwise produce the records again; check the offsets of \
+                 the consumer groups"
+            }
+            LossKind::Overridden => {
+                "if a stopped broker has a replica, copy its directories of these partitions before it starts; check \
+                 the offsets of the consumer groups"
+            }
+        }
+    }
+}
