@@ -23,6 +23,7 @@ mod rights;
 mod sandbox;
 pub mod settings;
 mod start;
+mod strays;
 pub mod survey;
 mod unit;
 pub(crate) mod used_paths;
@@ -54,6 +55,7 @@ pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub use start::{spec_for_start, unread_secret};
+pub(crate) use strays::stray_partitions;
 pub(crate) use unit::service_user;
 pub use used_paths::UsedPath;
 pub(crate) use voters::{

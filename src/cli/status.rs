@@ -1,7 +1,7 @@
 //! `kafka-node status` and `why`: print the supervisor's report as text or JSON. Times are printed as ages, and in UTC
 //! like `journalctl --utc`.
 //!
-//! Effects: queries the supervisor, and for `why` the cluster; reads the clock.
+//! Effects: queries the supervisor, and for `why` the cluster and the log directories; reads the clock.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -10,9 +10,11 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use serde_json::json;
 
+use crate::checks::{Finding, stray_partitions};
 use crate::inspection::Obstacle;
 use crate::inspection::node::{CLOCK_CODE, clocks};
 use crate::machine::clock::from_rfc3339;
+use crate::machine::deadline::Deadline;
 use crate::model::ChangeSeen;
 use crate::model::{Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
@@ -31,6 +33,8 @@ const SHOWN_EVENTS: usize = 10;
 const SHOWN_PAST: usize = 3;
 /// How long `why` waits for the clocks of the other nodes.
 const CLOCKS_LIMIT: Duration = Duration::from_secs(1);
+/// How long `why` waits for the listing of the log directories.
+const STRAYS_LIMIT: Duration = Duration::from_millis(500);
 
 /// Arguments of `kafka-node status`.
 #[derive(Clone, Copy, Debug, Args)]
@@ -74,6 +78,8 @@ pub(super) fn status(node: &NodePaths, args: StatusArgs) -> Exit {
 }
 
 pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
+    let warnings =
+        || Vec::from_iter(node.config.iter().filter_map(|it| stray_partitions(it, Deadline::after(STRAYS_LIMIT))));
     let render = |report: &StatusReport| match json {
         true => format!(
             "{:#}",
@@ -82,12 +88,14 @@ pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
                 "waiting_for": report.waiting_for,
                 "troubles": report.troubles,
                 "losses": report.losses,
+                "warnings": warnings(),
             })
         ),
         false => {
             let ask =
                 || node.config.as_ref().map(|config| clocks(as_running(config), CLOCKS_LIMIT)).unwrap_or_default();
-            as_reasons(report, SystemTime::now(), Colours::of_stdout()) + &clock_lines(report, ask)
+            let warnings: String = warnings().iter().map(Finding::to_string).collect();
+            as_reasons(report, SystemTime::now(), Colours::of_stdout()) + &clock_lines(report, ask) + &warnings
         }
     };
     read(&node.runtime_dir, &render).print()

@@ -15,6 +15,7 @@ use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
     CLUSTER_DEFAULTS, Finding, Guard, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults,
     judge_features, judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
+    stray_partitions,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -59,6 +60,8 @@ pub(crate) const CLOCK_CODE: &str = "clock-differs";
 pub(crate) fn findings(config: Config) -> Vec<Finding> {
     // If the node runs, its own JVMs use the ports, which is no finding.
     let running = ask::status(&config.paths.runtime_dir).ok();
+    let for_thread = config.clone();
+    let strays = spawn(move || Vec::from_iter(stray_partitions(&for_thread, Deadline::after(LIMIT))));
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
     let voters = plan.clone().map(|plan| spawn(move || voter_findings(&plan)));
@@ -74,7 +77,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     losses.retain(|it| !is_moved(it) || !findings.iter().any(is_moved));
     findings.extend(losses);
     let deadline = Deadline::after(LIMIT);
-    findings.extend([voters, clocks].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
+    findings.extend([voters, clocks, Some(strays)].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
     sorted(findings)
 }
 

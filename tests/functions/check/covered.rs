@@ -40,6 +40,7 @@ const ELSEWHERE: &[&str] = &[
     "secret-guessable",
     "secret-mode",
     "secret-unreadable",
+    "stray-partitions",
     "tmp-noexec",
     "kafka-several-directories",
     "kafka-untried",
