@@ -9,6 +9,7 @@ mod entries;
 mod faults;
 mod jobs;
 mod loopback;
+mod losses;
 mod migration;
 mod refused;
 mod secured;
