@@ -23,6 +23,7 @@ pub mod jvm;
 pub mod logs;
 pub mod machine;
 pub mod membership;
+pub mod recovery;
 pub mod report;
 pub mod runtime;
 pub mod security;

@@ -14,6 +14,7 @@ pub mod config;
 pub mod membership;
 pub mod model;
 pub mod plan;
+pub mod recovery;
 pub mod report;
 pub mod supervisor;
 pub mod takeover;

@@ -127,6 +127,15 @@ guards! {
     MemberEmpty: "quorum-member-empty", Wait,
         LosesData("a member without data also votes for one that missed the last changes"),
         By("[`start-empty`](failures.md#a-quorum-member-without-data)");
+    ReplicasLost: "replicas-lost", Wait,
+        LosesData("Kafka could elect the broker without its records, and the other replicas would truncate theirs"),
+        Ignore;
+    MetadataOlder: "metadata-older", Refuse,
+        LosesData("the broker would drop its newer copy of the metadata, and give up the younger topics"),
+        By("move the broker's `__cluster_metadata-0` away, as the message says");
+    ControllerOlder: "controller-older", Refuse,
+        LosesData("the controller would lead without changes that a broker has seen committed"),
+        By("[`start-empty`](failures.md#older-metadata)");
 }
 
 /// Makes a [`Finding`] hold back its service. Only [`Guard::holds`] creates one.
@@ -174,7 +183,7 @@ impl Finding {
     }
 
     /// Gives a guard's finding a reason with a code of its own.
-    pub(super) fn waits_for(self, reason: WaitReason) -> Finding {
+    pub(crate) fn waits_for(self, reason: WaitReason) -> Finding {
         Finding { hold: self.guard().map(|guard| Hold { guard, reason }), ..self }
     }
 

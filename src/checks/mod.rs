@@ -59,9 +59,8 @@ pub(crate) use strays::stray_partitions;
 pub(crate) use unit::service_user;
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
-    EmptyStart, MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, Voter, empty_dynamic_start, empty_member,
-    empty_start, is_safe_change, may_have_quorum, metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum,
-    unformatted, unseen_quorum, voters,
+    MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, brokers_have_more, empty_member, is_safe_change,
+    metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum, unformatted, unseen_quorum, voters,
 };
 
 use unit::UnitSettings;

@@ -123,15 +123,19 @@ pub(crate) fn has_partitions(config: &Config) -> bool {
     config.kafka.log_dirs.iter().any(has)
 }
 
+/// The directory of the metadata log of this node's controller.
+pub(crate) fn controller_log(config: &Config) -> PathBuf {
+    let own = config.this_node().member_properties.iter().rfind(|property| property.key == "metadata.log.dir");
+    own.map_or(config.controller.data_dir.clone(), |property| property.value.trim().into()).join(METADATA_LOG)
+}
+
 /// Whether the quorum member `role` has never run with its data directory. An unreadable directory is not empty.
 pub(crate) fn is_member_empty(config: &Config, role: Role) -> bool {
     let lacks = |path: PathBuf, starts: &str| {
         entries(&path).is_ok_and(|files| !files.iter().any(|file| name(file).starts_with(starts)))
     };
     if role == Role::Controller {
-        let own = config.this_node().member_properties.iter().rfind(|property| property.key == "metadata.log.dir");
-        let directory = own.map_or(config.controller.data_dir.clone(), |property| property.value.trim().into());
-        return lacks(directory.join(METADATA_LOG), "");
+        return lacks(controller_log(config), "");
     }
     let logs = data_log_dir(config).map_or(config.zookeeper.data_dir.clone(), |(_, path)| path);
     lacks(config.zookeeper.data_dir.join("version-2"), "snapshot.") && lacks(logs.join("version-2"), "log.")

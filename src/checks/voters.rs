@@ -2,13 +2,13 @@
 //!
 //! If the configuration changes too many voters while other members still run with the old one, the old voters and the
 //! new ones can each elect a leader (`preflight` asks). A member without data votes for any candidate, also for one
-//! that missed the last changes (`cluster::watch::empty_member` asks).
+//! that missed the last changes (`recovery::members` decides; the findings are here).
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::config::Config;
-use crate::model::{NodeName, Role, WaitReason};
+use crate::model::{NodeName, Role, Voter, WaitReason, may_have_quorum};
 
 use super::{Finding, Guard, Weight};
 
@@ -39,61 +39,6 @@ pub fn is_safe_change(before: &str, now: &str) -> bool {
 
 /// The file in `runtime_dir` with which an operator lets a member without data start once.
 pub const START_EMPTY: &str = "start-empty";
-
-/// The state of a voter, as a member without data sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Voter {
-    InQuorum,
-    /// Its JVM runs without a quorum. It may have missed the last changes.
-    Running,
-    /// It may be the only one with the last changes.
-    Silent,
-    /// It waits without data, on a node that has never run.
-    New,
-    /// It waits without data, on a node that has run before.
-    Emptied,
-}
-
-/// What a member without data does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EmptyStart {
-    /// It starts, and copies the data of the others.
-    Join,
-    /// It starts together with the other members without data, as a new cluster.
-    Form,
-    Wait,
-}
-
-/// Decides for the member at the index `own` of `voters`, which are in the order of the configuration.
-pub fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
-    let count = |state| voters.iter().filter(|voter| **voter == state).count();
-    let (majority, all_respond) = (voters.len() / 2 + 1, count(Voter::Silent) == 0);
-    if count(Voter::InQuorum) > 0 {
-        return EmptyStart::Join;
-    }
-    if count(Voter::Running) == 0 {
-        let is_new = count(Voter::Emptied) == 0 && count(Voter::New) >= majority;
-        return if all_respond || is_new { EmptyStart::Form } else { EmptyStart::Wait };
-    }
-    // A majority elects its leader without help. A minority gets one vote after the other, so that the first quorum
-    // needs every member with data; two empty members could elect each other.
-    let is_next = voters.iter().position(|voter| matches!(voter, Voter::New | Voter::Emptied)) == Some(own);
-    if all_respond && count(Voter::Running) < majority && is_next { EmptyStart::Join } else { EmptyStart::Wait }
-}
-
-/// As [`empty_start`], in a dynamic quorum. Its first voters need the directory id of each member, and a member that
-/// has run before shows that the cluster is not new.
-pub fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
-    match empty_start(voters, own) {
-        EmptyStart::Form if voters.iter().any(|voter| *voter != Voter::New) => EmptyStart::Wait,
-        start => start,
-    }
-}
-
-/// Whether so many `voters` run that they may have a quorum.
-pub fn may_have_quorum(voters: &[Voter]) -> bool {
-    voters.iter().filter(|voter| **voter == Voter::Running).count() * 2 > voters.len()
-}
 
 /// The finding for a member without data if kafka-node cannot see whether the others have a quorum, because of `error`.
 /// Only a leader proves that the empty vote decides nothing, so the operator must look for one first.
@@ -134,6 +79,28 @@ pub fn outnumbered(voters: &[Voter]) -> Option<Finding> {
         let remedy = "to add servers, run kafka-node apply; otherwise check that this node reaches the other servers";
         Guard::MemberEmpty.holds(Role::ZooKeeper, text, remedy)
     })
+}
+
+/// The finding for a member whose quorum would lack something that the brokers on `nodes` have. `is_empty`: no member of
+/// that quorum has data.
+pub fn brokers_have_more(config: &Config, role: Role, nodes: &[NodeName], is_empty: bool) -> Finding {
+    let nodes = nodes.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
+    let touch = format!("touch {}", config.paths.runtime_dir.join(START_EMPTY).display());
+    if is_empty {
+        let text = format!(
+            "{role} has no data, but the broker on {nodes} has some: this cluster is not new, and an empty quorum would not know its topics"
+        );
+        let remedy = format!(
+            "start a node that has the metadata, or mount its disk; to give up all topics and start a new, empty cluster: {touch}"
+        );
+        return Guard::MemberEmpty.holds(role, text, remedy);
+    }
+    let text = format!(
+        "the controllers' metadata is older than the copy of the broker on {nodes}, as after a return to a snapshot: a quorum would not know the younger topics"
+    );
+    let remedy = format!("bring back the controllers' latest disks; to continue with the older metadata: {touch}");
+    let reason = WaitReason::MetadataOlder { text: format!("{text}; help: {remedy}") };
+    Guard::ControllerOlder.holds(role, text, remedy).waits_for(reason)
 }
 
 /// The finding for a controller whose directory cannot be formatted.
@@ -216,55 +183,9 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_data_votes_only_if_no_change_can_be_lost() {
-        use EmptyStart::{Form, Join, Wait};
-        use Voter::{Emptied, InQuorum, New, Running, Silent};
-        let cases: [(&[Voter], usize, EmptyStart); 17] = [
-            (&[InQuorum, InQuorum, New], 2, Join),
-            (&[InQuorum, Silent, InQuorum, InQuorum, Emptied], 4, Join),
-            (&[Silent, Running, New], 2, Wait),
-            (&[Silent, Running, Emptied], 2, Wait),
-            (&[Silent, Silent, New], 2, Wait),
-            (&[Running, Running, New], 2, Wait),
-            (&[Running, Running, Silent, New, New], 3, Wait),
-            (&[Running, Silent, New, New, New], 2, Wait),
-            (&[Running, New], 1, Join),
-            (&[Running, New, Emptied], 1, Join),
-            (&[Running, New, Emptied], 2, Wait),
-            (&[Silent, New, New], 2, Form),
-            (&[Silent, Silent, Silent, New, New], 4, Wait),
-            (&[Silent, Silent, New, New, New], 4, Form),
-            (&[Silent, Emptied, New], 2, Wait),
-            (&[Silent, Emptied, Emptied], 2, Wait),
-            (&[Emptied, Emptied, Emptied], 1, Form),
-        ];
-        for (voters, own, expected) in cases {
-            assert_eq!(empty_start(voters, own), expected, "{own} of {voters:?}");
-        }
-    }
-
-    #[test]
     fn new_servers_wait_if_they_are_a_majority() {
         let waits = |old, new| outnumbered(&[vec![Voter::InQuorum; old], vec![Voter::Silent; new]].concat()).is_some();
         assert!(waits(1, 2) && waits(2, 3) && waits(3, 4));
         assert!(!waits(0, 3) && !waits(1, 1) && !waits(2, 1) && !waits(3, 2));
-    }
-
-    #[test]
-    fn a_dynamic_quorum_is_formed_only_by_all_members_of_a_new_cluster() {
-        use EmptyStart::{Form, Join, Wait};
-        use Voter::{Emptied, InQuorum, New, Running, Silent};
-        for (voters, start) in [
-            (&[New][..], Form),
-            (&[New, New, New], Form),
-            (&[New, New, Silent], Wait),
-            (&[New, New, Emptied], Wait),
-            (&[Emptied], Wait),
-            (&[Emptied, InQuorum, Silent], Join),
-            // The member that has written the first voters could not tell the others.
-            (&[New, Running, New], Join),
-        ] {
-            assert_eq!(empty_dynamic_start(voters, 0), start, "{voters:?}");
-        }
     }
 }

@@ -71,7 +71,9 @@ pub(super) fn help(denial: &Denial) -> &'static str {
         Denial::MembersLagging { .. } => {
             "wait until these ZooKeeper servers or controllers have caught up; if they do not, check their disks and network"
         }
-        Denial::Offline { .. } => "start the brokers that have replicas of these partitions",
+        Denial::Offline { .. } => {
+            "start the brokers that have replicas of these partitions; kafka-node recover --dry-run names them"
+        }
         Denial::UnderReplicated { .. } => {
             "wait until the replicas are in sync; if that takes long, check the brokers that have them"
         }

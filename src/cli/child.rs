@@ -19,6 +19,7 @@ use crate::inspection;
 use crate::machine::disks;
 use crate::machine::processes::set_own_name;
 use crate::membership::apply::{self, document::ApplyDoc};
+use crate::recovery::survey::inquire_directly;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
 use crate::upgrade::work::{execute, recall};
@@ -72,6 +73,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
         }
         Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::Worked),
         Request::Broker(question) => ask_directly(config, question).map(Reply::Broker),
+        Request::Recovery(inquiry) => inquire_directly(config, inquiry).map(Reply::Recovery),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
     };

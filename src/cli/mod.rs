@@ -24,6 +24,7 @@ mod lock;
 mod logs;
 mod plan;
 mod reboot;
+mod recover;
 mod reset;
 mod roll;
 mod run;
@@ -347,6 +348,18 @@ Exit codes:
   75  interrupted, and the upgrade continues; with --dry-run: the nodes need a setup first;
       or refused briefly, while a return to ZooKeeper stops the controllers")]
     Upgrade(upgrade::UpgradeArgs),
+    /// Give partitions without a leader their fullest replica
+    ///
+    /// Works on any node, while there is a quorum and a broker runs. For each partition it shows what every replica
+    /// has and what is lost, and asks for confirmation. It passes over no replica that it cannot read, unless --lost
+    /// names its node. Records that a replica will truncate are first copied to [paths] state_dir on this node.
+    #[command(after_help = "\
+Exit codes:
+  0   every partition has a leader; with --dry-run: every one would get one
+  1   a partition stays without a leader, or a request failed
+  2   --lost names no broker; or no terminal to ask for confirmation, and no --yes
+  69  there is no quorum, or no broker responds")]
+    Recover(recover::RecoverArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
     #[command(hide = true)]
     UpgradeWork,
@@ -465,6 +478,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Roll(args) => with_running(&line.source, |config| roll::roll(&config, &args)),
         Command::Apply(args) => with_running(&line.source, |config| apply::apply(&config, &args)),
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
+        Command::Recover(args) => with_running(&line.source, |config| recover::recover(&config, &args)),
         Command::UpgradeWork => {
             with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork { due: None }))
         }

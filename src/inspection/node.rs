@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
-    CLUSTER_DEFAULTS, Finding, Guard, LOOPBACK_CODE, ListedTopic, Survey, Weight, judge_cluster_defaults,
-    judge_features, judge_release, judge_survey, missing_classes, native_libraries, service_user, sorted,
-    stray_partitions,
+    CLUSTER_DEFAULTS, Finding, Guard, LOOPBACK_CODE, ListedTopic, Survey, Weight, failed_directories,
+    judge_cluster_defaults, judge_features, judge_release, judge_survey, missing_classes, native_libraries, preflight,
+    service_user, sorted, stray_partitions,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -35,10 +35,13 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
+use crate::membership::used;
 use crate::membership::voters::logged;
-use crate::model::{NodeName, Version, WaitReason};
+use crate::model::{NodeName, Role, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
+use crate::recovery::guard;
+use crate::recovery::survey::{Site, inquire_directly};
 use crate::report::ask;
 use crate::report::status::{StatusReport, jvms};
 
@@ -64,6 +67,10 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let strays = spawn(move || Vec::from_iter(stray_partitions(&for_thread, Deadline::after(LIMIT))));
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
+    // A broker that runs has what the cluster expects of it, or is getting it.
+    let runs_broker = running.as_ref().is_some_and(|report| jvms(report).iter().any(|(role, _)| *role == Role::Kafka));
+    let has_broker = |plan: &Plan| plan.config.this_node().roles.kafka && !runs_broker;
+    let broker = plan.clone().filter(has_broker).map(|plan| spawn(move || Vec::from_iter(broker_finding(&plan))));
     let voters = plan.clone().map(|plan| spawn(move || voter_findings(&plan)));
     // A read may create the topic of the presences, which a running supervisor does anyway.
     let clocks = plan.clone().filter(|_| running.is_some()).map(|plan| spawn(move || clock_findings(plan.config)));
@@ -77,7 +84,8 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     losses.retain(|it| !is_moved(it) || !findings.iter().any(is_moved));
     findings.extend(losses);
     let deadline = Deadline::after(LIMIT);
-    findings.extend([voters, clocks, Some(strays)].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
+    findings
+        .extend([broker, voters, clocks, Some(strays)].into_iter().filter_map(|found| found?.wait(deadline)).flatten());
     sorted(findings)
 }
 
@@ -112,12 +120,23 @@ fn voter_findings(plan: &Plan) -> Vec<Finding> {
 
 /// The findings about a start that could lose metadata or records.
 fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
-    let kept = removed_directories::with_kept(plan, &started::last_log_dirs(&plan.config));
+    let last = started::last_log_dirs(&plan.config);
+    let kept = removed_directories::with_kept(plan, &last);
+    let next = kept.as_ref().unwrap_or(plan);
     let members = plan.services.iter().flat_map(|service| service.roles.iter());
-    let members = members.filter_map(|role| empty_member::finding(kept.as_ref().unwrap_or(plan), role));
-    members
-        .chain(removed_directories::finding(&plan.config, started::last_log_dirs(&plan.config), ask_directly))
-        .collect()
+    let members = members.filter_map(|role| empty_member::finding(next, role, inquire_directly));
+    members.chain(removed_directories::finding(&plan.config, last, ask_directly)).collect()
+}
+
+/// The finding if the broker lacks records or has newer metadata, and would wait for that.
+fn broker_finding(plan: &Plan) -> Option<Finding> {
+    let last = started::last_log_dirs(&plan.config);
+    let kept = removed_directories::with_kept(plan, &last);
+    let plan = kept.as_ref().unwrap_or(plan);
+    let failed = failed_directories(plan, &preflight::directories(&plan.config, Role::Kafka, |_| true));
+    let failed: Vec<_> = failed.into_iter().map(|(path, _)| path).collect();
+    let site = Site::of(plan, &failed, used::directories(&plan.config.paths.state_dir, &last));
+    guard::finding(&plan.config, &site, inquire_directly)
 }
 
 pub(crate) fn access() -> HostAccess {

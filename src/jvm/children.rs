@@ -129,6 +129,15 @@ impl Children {
         self.start_task(plan, spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
     }
 
+    /// Starts the combined JVM of `plan` without its broker.
+    pub fn spawn_voter(&mut self, plan: Arc<Plan>, run: RunId) {
+        let Some(spec) = plan.service(Role::Kafka).cloned() else { return };
+        self.hide_secrets_of(&plan);
+        self.start_task(plan, spec, run, Watches::new(Role::Kafka), |task, orders| {
+            tokio::spawn(RunTask { only_votes: true, ..task }.start(orders))
+        });
+    }
+
     /// Adopts the process of `record`, which an earlier supervisor started. `running` is the plan as the JVMs run with
     /// it.
     pub fn adopt(&mut self, record: RunRecord, running: &Plan) {
@@ -194,6 +203,7 @@ impl Children {
             run,
             plan,
             spec,
+            only_votes: false,
             pid: sender,
             events: self.events.clone(),
             journal: self.journal.clone(),

@@ -21,7 +21,7 @@ use crate::machine::host::HostRoot;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
 use crate::plan::shutdown::{is_left_to_kafka, left_to_kafka};
-use crate::plan::{Plan, ServiceSpec};
+use crate::plan::{Plan, ServiceSpec, voter_only};
 use crate::supervisor::Event;
 
 use super::acceptor::AcceptorLog;
@@ -61,6 +61,8 @@ pub struct RunTask {
     pub run: RunId,
     pub plan: Arc<Plan>,
     pub spec: ServiceSpec,
+    /// A combined JVM starts without its broker.
+    pub only_votes: bool,
     /// The process id, while the process is running.
     pub pid: watch::Sender<Option<i32>>,
     pub events: mpsc::Sender<Event>,
@@ -141,6 +143,7 @@ impl RunTask {
     async fn spawn(&self) -> Result<(RunProcess, Baseline), SpawnFailure> {
         let (role, run, mut spec) = (self.role, self.run, self.spec.clone());
         let (mut plan, runs, journal) = (Arc::clone(&self.plan), Arc::clone(&self.writer.runs), self.journal.clone());
+        let only_votes = self.only_votes;
         let mut controllers = Vec::new();
         if role == Role::Kafka {
             controllers = shutdown::ask_controllers(&plan.config).await;
@@ -170,7 +173,9 @@ impl RunTask {
                 }
             }
             spec.files.push(Inputs::read(&plan, &spec).record(&plan, role, run));
-            spec.args.splice(..0, Archive::of(&plan, &spec).map(|archive| archive.option()));
+            // The class list of a JVM without a broker would make a poor archive.
+            let archive = Archive::of(&plan, &spec).filter(|archive| !only_votes || archive.file.is_file());
+            spec.args.splice(..0, archive.map(|archive| archive.option()));
             if role == Role::Kafka {
                 spec.args.splice(..0, tmpdir_option(&plan.config));
             }
@@ -183,6 +188,9 @@ impl RunTask {
             log_failed_write(runs.intend(role, run));
             // A disk that refuses this has refused the run file too, which was logged.
             let _ = started::record(runs.state_dir(), role, run, former::properties(&spec));
+            if only_votes {
+                voter_only::without_broker(&plan.config, &mut spec);
+            }
             let process = super::spawn(&spec, tag)?;
             log_failed_write(runs.started(role, run, process.id));
             let baseline = Baseline::take(&HostRoot::machine(), &spec, process.id.pid);

@@ -21,6 +21,7 @@ use crate::machine::last_start;
 use crate::machine::processes::{command_line, strings};
 use crate::model::{Role, RunId};
 use crate::plan::properties::parse;
+use crate::plan::voter_only;
 
 use super::files::PLAIN_MODE;
 use super::{RunFile, RunRecord, find_process};
@@ -88,6 +89,17 @@ pub fn running(config: &Config) -> Running {
     let jvms = records.iter().rev().filter_map(|record| started_with(config, record).ok().flatten()).collect();
     let brokers = fs::read(state_dir.join(BROKERS)).ok().and_then(|text| serde_json::from_slice(&text).ok());
     Running { jvms, brokers: brokers.unwrap_or_default() }
+}
+
+/// Whether the combined JVM runs, but only its controller. Blocks.
+pub fn runs_only_voter(config: &Config) -> bool {
+    let state_dir = &config.paths.state_dir;
+    let records = RunFile::read(state_dir).unwrap_or_default().runs;
+    records.iter().filter(|record| record.role == Role::Kafka).any(|record| {
+        let process = find_process(state_dir, record).ok().flatten();
+        let line = process.and_then(|process| command_line(Path::new(&format!("/proc/{}", process.pid))).ok());
+        line.and_then(|line| strings(&line).pop()).is_some_and(|last| last.ends_with(voter_only::PROPERTIES))
+    })
 }
 
 /// The log directories of the broker's last start, whether it still runs or not. An offline one has its prefix. Blocks.

@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -44,7 +44,7 @@ use super::processes::set_own_name;
 /// Kafka and ZooKeeper ignore files that they do not know. This one is overwritten in place: a new file would make ext4
 /// commit its journal, and with it the broker's unwritten data.
 pub const PROBE_FILE: &str = ".kafka-node-probe";
-const CONTENT: &[u8] = b"kafka-node overwrites this file to notice a stalled disk. It is safe to delete.\n";
+const CONTENT: &str = "kafka-node overwrites this file to notice a stalled disk. It is safe to delete.\n";
 
 /// A disk that struggles gets no further write for this multiple of the time that the last one took, as long as it
 /// completes those of others. So the probes take no noticeable share from the JVM.
@@ -328,8 +328,23 @@ fn write(directory: &Path) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o640).custom_flags(flags.bits());
     let mut file = options.open(directory.join(PROBE_FILE))?;
-    file.write_all(CONTENT)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    file.write_all(probe_text(u64::try_from(now.as_millis()).unwrap_or_default()).as_bytes())?;
     file.sync_data()
+}
+
+/// The content of the file. It always has the same length, so that a write changes no metadata of the file system.
+pub(crate) fn probe_text(stamp: u64) -> String {
+    format!("{CONTENT}{stamp:020}\n")
+}
+
+/// When the file in `directory` was last written, in milliseconds since 1970. Unlike the time of the file, that survives
+/// a copy. Blocks.
+pub(crate) fn stamp_of(directory: &Path) -> Option<u64> {
+    let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+    let file = OpenOptions::new().read(true).custom_flags(flags.bits()).open(directory.join(PROBE_FILE)).ok()?;
+    let text = io::read_to_string(file.take(probe_text(0).len() as u64)).ok()?;
+    text.strip_prefix(CONTENT)?.strip_suffix('\n')?.parse().ok()
 }
 
 /// How many writes a block device has completed; `None` for NFS, ZFS and others that have no single device.
@@ -401,7 +416,8 @@ mod tests {
         let (dir, disks) = (tempfile::tempdir().unwrap(), Disks::default());
         let used = BTreeMap::from([(dir.path().to_owned(), 42), (dir.path().join("missing"), 42)]);
         assert_eq!(disks.probe_on(WORKING, &used, AMPLE), []);
-        assert_eq!(fs::read(dir.path().join(PROBE_FILE)).unwrap(), CONTENT);
+        let stamp = stamp_of(dir.path()).expect("a time");
+        assert_eq!(fs::read_to_string(dir.path().join(PROBE_FILE)).unwrap(), probe_text(stamp));
         assert_eq!(disks.finish(SHORT), Ok(()));
     }
 

@@ -5,7 +5,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::jvm::files::PLAIN_MODE;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
@@ -20,6 +20,11 @@ pub fn mark(state_dir: &Path) -> Result<(), String> {
 
 pub fn is_marked(state_dir: &Path) -> bool {
     state_dir.join(FILE).exists()
+}
+
+/// The directories among those of the `last` start that may have had replicas.
+pub fn directories(state_dir: &Path, last: &[PathBuf]) -> Vec<PathBuf> {
+    if is_marked(state_dir) { last.to_vec() } else { Vec::new() }
 }
 
 /// A node that has left is new when it joins again.

@@ -24,6 +24,7 @@ use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, WorkTask};
+use crate::recovery::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
 
 use super::share::{SharedReply, SharedRequest, TOPIC_LIMIT};
@@ -55,6 +56,8 @@ pub enum Request {
     Release,
     /// Ask a broker for a check of this node.
     Broker(Question),
+    /// Compare this node's disks with the cluster before a start.
+    Recovery(Inquiry),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,6 +73,7 @@ pub enum Reply {
     Worked(Outcome),
     Release(Option<Release>),
     Broker(Answer),
+    Recovery(Report),
     Failed(String),
 }
 
@@ -93,6 +97,7 @@ impl Request {
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
             Request::Broker(_) => CLUSTER_LIMIT,
+            Request::Recovery(_) => survey::LIMIT,
             Request::Release => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
@@ -203,6 +208,14 @@ pub fn release_by_cluster(config: &Config) -> Option<Release> {
 pub fn ask_in_child(config: &Config, question: Question) -> Result<Answer, String> {
     match Child::of(config).ask(Request::Broker(question)) {
         Reply::Broker(answer) => Ok(answer),
+        other => Err(other.failure()),
+    }
+}
+
+/// Lets a child read the disks and the cluster of `config`.
+pub(super) fn inquire_in_child(config: &Config, inquiry: Inquiry) -> Result<Report, String> {
+    match Child::of(config).ask(Request::Recovery(inquiry)) {
+        Reply::Recovery(report) => Ok(report),
         other => Err(other.failure()),
     }
 }

@@ -15,18 +15,24 @@ use crate::machine::disks::Disks;
 use crate::machine::last_start;
 use crate::model::{Role, StalledDirectory};
 use crate::plan::{Plan, properties};
+use crate::recovery::stamps::Recorder;
 
 /// How long one probe waits for the writes. A healthy disk needs milliseconds.
 const WRITE_LIMIT: Duration = Duration::from_millis(250);
 
-/// The directories of each JVM, by its role and pid.
-pub(super) type Directories = HashMap<(Role, i32), Vec<PathBuf>>;
+/// What is kept between two probes.
+#[derive(Default)]
+pub(super) struct Directories {
+    /// The directories of each JVM, by its role and pid.
+    of_jvms: HashMap<(Role, i32), Vec<PathBuf>>,
+    stamps: Recorder,
+}
 
 /// The directories of the `running` services, each with its pid, in which a write is pending. The broker no longer uses
 /// those that are `offline`. Blocks.
 pub(super) fn pending(
     disks: &Disks,
-    (plan, known): (&Plan, &mut Directories),
+    (plan, Directories { of_jvms: known, stamps }): (&Plan, &mut Directories),
     running: &[(Role, i32)],
     offline: &[PathBuf],
 ) -> Vec<StalledDirectory> {
@@ -37,6 +43,8 @@ pub(super) fn pending(
     let used = running.iter().flat_map(|jvm| known[jvm].iter().map(|path| (*jvm, path.clone())));
     let used: Vec<((Role, i32), PathBuf)> = used.filter(|(_, path)| !offline.contains(path)).collect();
     let pending = disks.probe(&used.iter().map(|((_, pid), path)| (path.clone(), *pid)).collect(), WRITE_LIMIT);
+    let of_broker = used.iter().filter(|((role, _), _)| *role == Role::Kafka).map(|(_, path)| path.clone());
+    stamps.record(&plan.config.paths.state_dir, of_broker.collect());
     let stalled = used.into_iter().filter_map(|((role, _), path)| {
         let (_, since, device) = pending.iter().find(|(pending, ..)| *pending == path)?;
         Some(StalledDirectory { role, path: path.display().to_string(), since: *since, device: *device })

@@ -18,6 +18,7 @@ mod node;
 mod notices;
 mod old_port;
 mod orphans;
+mod preflight;
 mod probes;
 mod reporter;
 mod safety_metric;

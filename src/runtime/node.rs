@@ -31,6 +31,7 @@ use crate::model::{
     StopCause, UpgradeSeen,
 };
 use crate::plan::{self, Plan};
+use crate::recovery::guard::is_alarm;
 use crate::report::ask::ControlRequest;
 use crate::report::figures::{Measure, PeerFigures};
 use crate::report::status::StatusReport;
@@ -42,6 +43,7 @@ use super::damaged::DamagedDocuments;
 use super::facts::{Facts, own_directories};
 use super::former::FormerSettings;
 use super::old_port::OldPortWatch;
+use super::preflight::Preflight;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::safety_metric::SafetyMetric;
@@ -111,6 +113,8 @@ pub(super) struct Node {
     safety: SafetyMetric,
     /// This supervisor has seen a replica on its broker.
     had_replicas: bool,
+    /// The last run of the combined JVM has only its controller, also while it stops.
+    runs_only_voter: bool,
 }
 
 /// What woke the loop.
@@ -140,11 +144,12 @@ impl Node {
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
-        let ((found, running), started, settings) = {
+        let ((found, running), started, settings, runs_only_voter) = {
             let (runs, plan) = (Arc::clone(&runs), Arc::clone(&plan));
             let found = spawn_blocking(move || {
                 let started = started::running(&plan.config);
-                (find_runs(&runs), started, FormerSettings::load(plan))
+                let runs_only_voter = started::runs_only_voter(&plan.config);
+                (find_runs(&runs), started, FormerSettings::load(plan), runs_only_voter)
             })
             .await;
             found.map_err(|error| StartError::System {
@@ -182,6 +187,9 @@ impl Node {
         for event in watchdog.poll().into_iter().chain([watchdog.recall()]).chain(settings.events()) {
             supervisor.handle_event(reporter.clock.now(), event);
         }
+        if runs_only_voter {
+            supervisor.recall_voter_only(reporter.clock.now());
+        }
         if controller_is_of_earlier_phase(&plan) {
             supervisor.restart_controller(reporter.clock.now());
         }
@@ -214,6 +222,7 @@ impl Node {
             facts: Facts::default(),
             safety: SafetyMetric::default(),
             had_replicas: false,
+            runs_only_voter,
         })
     }
 
@@ -415,13 +424,17 @@ impl Node {
     fn perform(&mut self, action: Action) {
         match action {
             Action::Spawn { role, run } => {
-                // A JVM without an entry has the settings of the configuration.
-                let running = self.reporter.child.change_running(|it| {
-                    it.jvms.retain(|jvm| jvm.role != role);
-                    it.jvms.extend(self.settings.start(role));
-                });
-                self.probes.follow(plan::as_running(&self.plan, &running));
+                if role == Role::Kafka {
+                    self.runs_only_voter = false;
+                    self.probes.note_broker_start(self.reporter.losses.clone());
+                }
+                self.follow_start(role);
                 self.children.spawn(self.settings.plan(role), role, run);
+            }
+            Action::SpawnVoter { run } => {
+                self.runs_only_voter = true;
+                self.follow_start(Role::Kafka);
+                self.children.spawn_voter(self.settings.plan(Role::Kafka), run);
             }
             Action::UseSettings { role, failure } => self.settings.choose(role, failure, &self.children),
             Action::Terminate { role, run } => {
@@ -455,12 +468,15 @@ impl Node {
             }
             Action::Probe(Probe::Preflight { role }) => {
                 let (plan, former) = self.settings.for_preflight(role);
-                self.probes.preflight(plan, former, role);
+                let awaits_quorum = self.supervisor.awaits_quorum();
+                let only_votes = role == Role::Kafka && self.supervisor.voter_only().is_some();
+                self.probes.preflight(Preflight { role, plan, former, awaits_quorum, only_votes });
             }
             Action::Probe(Probe::Disks) => {
-                self.probes.probe_disks(
-                    Role::ALL.into_iter().filter_map(|role| Some((role, self.children.pid(role)?))).collect(),
-                );
+                // A probe would erase the sign that a held broker's directory is older (`recovery::stamps`).
+                let is_probed = |role: &Role| *role != Role::Kafka || !self.runs_only_voter;
+                let running = Role::ALL.into_iter().filter(is_probed);
+                self.probes.probe_disks(running.filter_map(|role| Some((role, self.children.pid(role)?))).collect());
             }
             Action::Probe(mut probe) => {
                 self.watchdog.before_probe(&mut probe);
@@ -488,6 +504,7 @@ impl Node {
                     // A combined JVM is ready with its broker.
                     Notice::MemberReady { member, .. } => self.settings.note_ready(member, &self.children),
                     Notice::BrokerReady { .. } => self.settings.note_ready(Role::Kafka, &self.children),
+                    Notice::Exited { role: Role::Kafka, ref cause, .. } if is_alarm(cause) => self.probes.note_alarm(),
                     _ => {}
                 }
                 let steps = match notice {
@@ -526,6 +543,16 @@ impl Node {
             // `run` handles these. They arrive here only if the reload was refused.
             Action::Finish { .. } | Action::RestartInPlace => {}
         }
+    }
+
+    /// Lets the probes and the child processes connect to the JVM of `role` that starts now.
+    fn follow_start(&mut self, role: Role) {
+        // A JVM without an entry has the settings of the configuration.
+        let running = self.reporter.child.change_running(|it| {
+            it.jvms.retain(|jvm| jvm.role != role);
+            it.jvms.extend(self.settings.start(role));
+        });
+        self.probes.follow(plan::as_running(&self.plan, &running));
     }
 
     /// Shows on all terminals why a machine is not shutting down yet, because the operator who requested the shutdown

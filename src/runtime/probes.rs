@@ -11,45 +11,42 @@ mod queries;
 use std::collections::HashMap;
 use std::future::{Future, pending};
 use std::mem::{Discriminant, discriminant};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
-use crate::checks::{self, Finding, preflight};
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::cluster::watch::controllers::Controllers;
-use crate::cluster::watch::empty_member::{EmptyMember, Format};
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
-use crate::cluster::watch::removed_directories;
 use crate::jvm::hsperf;
-use crate::jvm::started;
+use crate::logs::Losses;
 use crate::logs::entries::Journal;
 use crate::machine::disks::Disks;
 use crate::machine::process_counters;
 use crate::machine::reboot;
-use crate::membership::voters::{directory, replace};
-use crate::model::{
-    ChangeSeen, NodeName, PreflightOutcome, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen, WaitReason,
-};
+use crate::membership::voters::replace;
+use crate::model::{ChangeSeen, LossKind, NodeName, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen};
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::certificates::WatchedCertificates;
-use super::child::{Child, ask_in_child};
+use super::child::Child;
 use super::directories::FailedDirectories;
 use super::disks;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
+use super::preflight::{Guards, Preflight};
 use super::share::{SharedDocuments, topic_of};
 use super::turns::LastHolder;
 
@@ -84,7 +81,8 @@ pub struct Probes {
     connections: Option<BrokerConnections>,
     /// The requests to the current run of each quorum member.
     members: HashMap<Role, (RunId, Arc<Mutex<MemberLiveness>>)>,
-    empty_members: HashMap<Role, Arc<Lock<EmptyMember>>>,
+    guards: HashMap<Role, Arc<Lock<Guards>>>,
+    has_raised_alarm: Arc<AtomicBool>,
     pub disks: Disks,
     probed: Arc<Lock<disks::Directories>>,
     awaited_turn: Arc<Lock<Option<Instant>>>,
@@ -134,7 +132,8 @@ impl Probes {
             journal,
             connections: None,
             members: HashMap::new(),
-            empty_members: HashMap::new(),
+            guards: HashMap::new(),
+            has_raised_alarm: Arc::default(),
             disks: Disks::default(),
             probed: Arc::default(),
             awaited_turn: Arc::default(),
@@ -247,39 +246,39 @@ impl Probes {
         }
     }
 
-    /// Starts [`Probe::Preflight`] for a start with `plan`. The JVM could go back to the `former` one.
-    pub fn preflight(&mut self, plan: Arc<Plan>, former: Option<Arc<Plan>>, role: Role) {
-        let (member, journal) = (Arc::clone(self.empty_members.entry(role).or_default()), self.journal.clone());
+    /// Starts [`Probe::Preflight`].
+    pub(super) fn preflight(&mut self, check: Preflight) {
+        let role = check.role;
+        let (guards, journal) = (Arc::clone(self.guards.entry(role).or_default()), self.journal.clone());
+        let alarm = (role == Role::Kafka).then(|| Arc::clone(&self.has_raised_alarm));
         self.begin_blocking((discriminant(&Probe::Preflight { role }), Some(role)), move || {
-            let mut member = member.lock().unwrap_or_else(PoisonError::into_inner);
-            let last = if role == Role::Kafka { started::last_log_dirs(&plan.config) } else { Vec::new() };
-            let (port, kept) = (member.port(), removed_directories::with_kept(&plan, &last));
-            let findings = of_machine(kept.as_ref().unwrap_or(&plan), role, port);
-            let PreflightOutcome::Blocked(mut reasons) = checks::outcome(&findings) else {
-                let outcome = of_cluster(kept.as_ref().unwrap_or(&plan), role, &last, &mut member);
-                if outcome == PreflightOutcome::Passed {
-                    log_warnings(&journal, &findings);
-                }
-                return Event::Preflight { role, outcome };
-            };
-            // The other members must not count on one that cannot start.
-            *member = EmptyMember::default();
-            let passes = |plan: Arc<Plan>| {
-                let kept = removed_directories::with_kept(&plan, &last);
-                checks::outcome(&of_machine(kept.as_ref().unwrap_or(&plan), role, port)) == PreflightOutcome::Passed
-            };
-            // A late secret says nothing about the settings.
-            let is_late = checks::unread_secret(&plan, role).is_some();
-            // A slow disk or name server may have answered by the second look.
-            if !is_late && former.is_some_and(passes) && !passes(Arc::clone(&plan)) {
-                return Event::BlockedBySettings { role, reasons };
+            let mut guards = guards.lock().unwrap_or_else(PoisonError::into_inner);
+            if alarm.is_some_and(|alarm| alarm.swap(false, Ordering::Relaxed)) {
+                guards.broker.note_alarm(&check.plan.config);
             }
-            reasons.extend(
-                kept.iter()
-                    .flat_map(|kept| removed_directories::remarks(&plan, kept))
-                    .map(|text| WaitReason::Finding { text }),
-            );
-            Event::Preflight { role, outcome: PreflightOutcome::Blocked(reasons) }
+            check.answer(&mut guards, &journal)
+        });
+    }
+
+    /// The broker has exited, because the quorum is behind its copy of the metadata. Its next check learns that.
+    pub(super) fn note_alarm(&self) {
+        self.has_raised_alarm.store(true, Ordering::Relaxed);
+    }
+
+    /// The broker starts. Reports what it starts without.
+    pub(super) fn note_broker_start(&mut self, losses: Losses) {
+        let guards = Arc::clone(self.guards.entry(Role::Kafka).or_default());
+        let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());
+        spawn_blocking(move || {
+            let aftermath = guards.lock().unwrap_or_else(PoisonError::into_inner).broker.note_start(&plan.config);
+            losses.report(LossKind::OnlyReplica, aftermath.gone);
+            losses.report(LossKind::Overridden, aftermath.given_up);
+            if let Some(why) = aftermath.unchecked {
+                let text = format!(
+                    "the broker starts with a log directory that is new or lacks records, and kafka-node has not checked whether that can erase other replicas: {why}"
+                );
+                journal.say(Priority::Warning, text);
+            }
         });
     }
 
@@ -399,37 +398,6 @@ impl Probes {
         }
         self.plan.service(role).map(|service| service.probe_address.clone()).unwrap_or_default()
     }
-}
-
-/// Checks the machine for a start of `role`. This supervisor itself listens on `own_port`. Blocks.
-fn of_machine(plan: &Plan, role: Role, own_port: Option<u16>) -> Vec<Finding> {
-    let mut facts = preflight::examine(plan, role);
-    facts.listeners.retain(|listener| Some(listener.port) != own_port);
-    let mut findings = checks::judge(plan, role, &facts);
-    findings.extend(checks::unread_secret(plan, role));
-    checks::name_overrides(&plan.config.paths.runtime_dir, &mut findings);
-    findings
-}
-
-/// Logs the findings in spite of which a service starts. A disk that is only filling up is a matter for the metrics.
-fn log_warnings(journal: &Journal, findings: &[Finding]) {
-    for Finding { code, text, remedy, .. } in findings.iter().filter(|finding| finding.code != "disk-low") {
-        journal.say(Priority::Warning, format!("{code}: {text}; help: {remedy}"));
-    }
-}
-
-/// Checks whether a start of `role` could lose data of the cluster. `last` are the broker's last directories. Blocks.
-fn of_cluster(plan: &Plan, role: Role, last: &[PathBuf], member: &mut EmptyMember) -> PreflightOutcome {
-    let format = Format { directory: directory::format, first_voters: directory::write_first_voters };
-    // The broker first: once the member may start, the others count on it.
-    let obstacle =
-        Role::ALL.into_iter().rev().filter(|it| plan.config.this_node().jvm_with(role).has(*it)).find_map(|role| {
-            match role {
-                Role::Kafka => removed_directories::finding(&plan.config, last.to_vec(), ask_in_child),
-                Role::ZooKeeper | Role::Controller => member.obstacle(plan, role, &format),
-            }
-        });
-    checks::outcome(obstacle.as_slice())
 }
 
 /// Moves leaderships back to the preferred replicas and logs the result. Returns whether any moved. Blocks.

@@ -22,6 +22,7 @@ const FOLDERS: &[&str] = &[
     "client/kafka",
     "cluster/documents",
     "cluster/store",
+    "recovery",
     "cluster/watch",
     "cluster/safety",
     "jvm",

@@ -680,6 +680,7 @@ impl World {
                 assert!(self.is_maintenance(), "{action:?} without an operator");
             }
             Action::OrderClusterStop => unreachable!("machines reboot, but operators never power them off"),
+            Action::SpawnVoter { .. } => unreachable!("no check of this world holds back only the broker"),
         }
         Ok(())
     }
@@ -716,6 +717,7 @@ impl World {
                 self.nodes[node].record.add(role, run);
                 self.spawn(node, role, run);
             }
+            Action::SpawnVoter { .. } => unreachable!("no check of this world holds back only the broker"),
             Action::Terminate { role, run } => {
                 let health = alive.observer.note_sigterm(now, role);
                 if health {

@@ -274,6 +274,8 @@ pub enum SignalReason {
     Roll,
     #[error("all ZooKeeper servers restart together, because kafka-node apply adds or removes one")]
     Members,
+    #[error("the JVM has run only its controller, and now the broker may start too")]
+    BrokerReleased,
     /// A reason for SIGTERM or SIGKILL.
     #[error("{0}")]
     Health(HangKind),
@@ -308,6 +310,7 @@ impl SignalReason {
             SignalReason::Migration => "migration",
             SignalReason::Roll => "roll-restart",
             SignalReason::Members => "members",
+            SignalReason::BrokerReleased => "broker-released",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopSpins => "stop-spins",
@@ -447,9 +450,11 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// The code of the signature for a broker that logs that it received SIGTERM. It is the only known problem whose
-    /// meaning also depends on the circumstances.
+    /// The code of the signature for a broker that logs that it received SIGTERM. Its meaning also
+    /// depends on the circumstances.
     pub const SIGTERM: &'static str = "sigterm";
+    /// The code for Kafka's alarm that the quorum is behind a broker's copy of the metadata. It holds the broker back.
+    pub const METADATA_TRUNCATION: &'static str = "metadata-truncation";
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -54,7 +54,7 @@ impl<'a> Fields<'a> {
     }
 
     /// A length or a count in flexible versions: seven bits in each byte, the lowest first.
-    fn varint(&mut self, what: &str) -> Result<u32, String> {
+    pub fn varint(&mut self, what: &str) -> Result<u32, String> {
         let mut number = 0;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.take(what)?;
@@ -86,6 +86,18 @@ impl<'a> Fields<'a> {
             self.bytes(length, WHAT)?;
         }
         Ok(())
+    }
+
+    /// The tagged fields, each with its tag.
+    pub fn tagged(&mut self) -> Result<Vec<(u32, Fields<'a>)>, String> {
+        const WHAT: &str = "the tagged fields";
+        let mut fields = Vec::new();
+        for _ in 0..self.varint(WHAT)? {
+            let tag = self.varint(WHAT)?;
+            let length = self.varint(WHAT)?;
+            fields.push((tag, Fields(self.bytes(length, WHAT)?)));
+        }
+        Ok(fields)
     }
 
     pub fn bytes(&mut self, count: u32, what: &str) -> Result<&'a [u8], String> {

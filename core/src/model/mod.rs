@@ -45,6 +45,7 @@ mod switches;
 mod time;
 mod upgrade;
 mod version;
+mod voter;
 mod watchdog;
 mod wording;
 
@@ -74,6 +75,7 @@ pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};
 pub use version::Version;
+pub use voter::{Voter, may_have_quorum};
 pub use watchdog::{
     DeviceActivity, FailoverOutcome, Intervention, OffScope, Remedy, Restraint, StalledDirectory, VoteOutcome,
     WatchdogOff,

@@ -254,6 +254,10 @@ pub enum PreflightOutcome {
     Passed,
     /// These reasons block the start. They may disappear, or an operator may fix them, so the check is repeated.
     Blocked(Vec<WaitReason>),
+    /// Nothing prevents the start of the broker so far, but the check must be repeated when there is a quorum.
+    AfterQuorum,
+    /// These reasons block the broker of a combined JVM, but not its controller.
+    OnlyVote(Vec<WaitReason>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -39,6 +39,12 @@ pub enum WaitReason {
     /// Any other problem that the check before the start found, in the words of that check.
     #[error("{text}")]
     Finding { text: String },
+    /// The broker could become a leader without the records. `text` names the partitions, and what ends the wait.
+    #[error("{text}")]
+    ReplicasLost { text: String },
+    /// A broker's copy of the metadata has changes that the controllers lack.
+    #[error("{text}")]
+    MetadataOlder { text: String },
     /// `role` is the quorum member, ZooKeeper or controller, here and in all later variants.
     #[error("{} is starting", .role.name())]
     MemberStarting { role: Role },
@@ -161,8 +167,9 @@ pub enum WaitReason {
     /// The broker continues to run with its other log directories.
     #[error("the partitions in one log directory are offline on this broker: {text}; help: {remedy}")]
     LogDirectory { text: String, remedy: String },
-    #[error("the broker is not in sync yet: {behind} of {replicas} replicas are behind")]
-    BehindInSync { behind: u32, replicas: u32 },
+    /// `offline` counts the partitions of the cluster without a leader. A replica of those never catches up.
+    #[error("the broker is not in sync yet: {behind} of {replicas} replicas are behind{}", without_leader(*.offline))]
+    BehindInSync { behind: u32, replicas: u32, offline: u32 },
     /// `error` is empty while the broker is being queried.
     #[error("{}", checking_or_failed(.error, "kafka-node is checking whether the broker is in sync", "kafka-node cannot check whether the broker is in sync"))]
     InSyncUnread { error: String },
@@ -235,6 +242,8 @@ impl WaitReason {
             WaitReason::PortHeld { .. } => "port-held",
             WaitReason::EarlierRun { .. } => "earlier-run",
             WaitReason::Finding { .. } => "finding",
+            WaitReason::ReplicasLost { .. } => "replicas-lost",
+            WaitReason::MetadataOlder { .. } => "metadata-older",
             WaitReason::MemberStarting { role: Role::Controller } => "controller-starting",
             WaitReason::MemberStarting { .. } => "zookeeper-starting",
             WaitReason::MemberSilent { role: Role::Controller, .. } => "controller-silent",
@@ -349,6 +358,10 @@ fn gate(
     }
     write!(f, "not safe to {kind} yet: {}", List(denials, "; "))?;
     left.map_or(Ok(()), |left| write!(f, "; stops anyway in {}", Span(whole_seconds(left))))
+}
+
+fn without_leader(offline: u32) -> &'static str {
+    if offline == 0 { "" } else { "; kafka-node recover --dry-run shows what the partitions without a leader wait for" }
 }
 
 fn still_leads(drain: Option<Drain>) -> String {

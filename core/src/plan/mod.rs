@@ -24,6 +24,7 @@ pub mod removed;
 pub mod shutdown;
 pub mod spec;
 pub mod unit_file;
+pub mod voter_only;
 mod zookeeper;
 
 pub use crate::config::OFFLINE;

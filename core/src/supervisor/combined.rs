@@ -37,8 +37,11 @@ impl SharedController {
 }
 
 impl LiveRun {
-    /// Whether the JVM does nothing but wait for its first quorum.
+    /// Whether the JVM does nothing but wait for its first quorum, or has no broker.
     pub(super) fn only_waits_for_quorum(&self) -> bool {
+        if self.held.is_some() {
+            return true;
+        }
         let waits = |it: &SharedController| !it.silent && !it.had_quorum && self.no_access.is_none();
         self.controller.as_ref().is_some_and(waits) && !self.served() && !self.run.logs_sessions
     }

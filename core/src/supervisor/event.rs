@@ -100,6 +100,8 @@ pub enum Event {
 pub enum Action {
     /// Write the service's files and create its process: answered by `Spawned` or `SpawnFailed`.
     Spawn { role: Role, run: RunId },
+    /// The same for a combined JVM that runs only its controller. Its events have the role of the broker.
+    SpawnVoter { run: RunId },
     /// From now on, also for later supervisors: start the JVM with its former settings because of this `failure`, or
     /// with the configured ones if there is none.
     UseSettings { role: Role, failure: Option<String> },

@@ -33,6 +33,7 @@ mod shutdown;
 mod status;
 mod stop;
 mod vote;
+mod voter_only;
 mod waiting;
 mod watchdog;
 

@@ -78,6 +78,8 @@ pub struct Supervisor {
     pub(super) undecided: Option<Moment>,
     /// Since when this node's own server is not serving; `None` while it is.
     pub(super) local_unready: Option<Moment>,
+    /// The last round of decisions found nothing in the quorum that keeps the broker from starting.
+    pub(super) admits_broker: bool,
     /// `Action::Ready` was sent.
     pub(super) was_ready: bool,
     pub(super) state: NodeState,
@@ -129,6 +131,7 @@ impl Supervisor {
             missing: None,
             undecided: None,
             local_unready: Some(now),
+            admits_broker: false,
             was_ready: false,
             state: NodeState::Starting,
             state_since: now,
@@ -265,6 +268,11 @@ impl Supervisor {
             return serving(role).is_some_and(|live| role != Role::Kafka || live.is_in_sync());
         }
         matches!(probe, Probe::InSync { .. }) && serving(Role::Kafka).is_some()
+    }
+
+    /// Whether the broker waits for a quorum anyway. Its preflight check then need not ask the cluster yet.
+    pub fn awaits_quorum(&self) -> bool {
+        !self.admits_broker
     }
 
     /// When to call [`Supervisor::handle_timeout`]; `None` when only an event can change anything.
@@ -413,8 +421,8 @@ impl Supervisor {
             self.local_unready = if serves { None } else { self.local_unready.or(Some(now)) };
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
             let unprovable = self.note_undecided(now) && matches!(self.jvms.broker().state, State::Waiting(_));
-            let may_start = quorum || unprovable || self.out.policy.combined;
-            self.jvms.broker_mut().tick(now, may_start, is_fencing, &mut self.out);
+            self.admits_broker = quorum || unprovable || self.out.policy.combined;
+            self.jvms.broker_mut().tick(now, self.admits_broker, is_fencing, &mut self.out);
             self.note_registration(now);
             self.watch_machines(now);
             let runs = self.jvms.iter().any(|service| service.run().is_some());

@@ -21,6 +21,7 @@ use super::policy::{
 use super::poll_timer::{Poll, PollTimer, next_aligned};
 use super::service::{Context, Level, Run, Service, State};
 use super::vote::Vote;
+use super::voter_only::HeldBroker;
 use super::watchdog::health::{Hang, Health, Probed, ProgressWatch, Verdict};
 
 /// A run that is not stopping, and what is known of it.
@@ -50,6 +51,8 @@ pub(super) struct LiveRun {
     pub(super) lacks_vote: bool,
     /// `None` unless the JVM is combined.
     pub(super) controller: Option<SharedController>,
+    /// Set if a combined JVM runs only its controller.
+    pub(super) held: Option<HeldBroker>,
     /// Why kafka-node had no access to the controller at the last probe.
     pub(super) no_access: Option<String>,
     /// Why kafka-node may not read the broker's registration. The broker's own list of brokers then takes its place.
@@ -96,6 +99,7 @@ impl LiveRun {
             role: None,
             lacks_vote: false,
             controller: None,
+            held: None,
             no_access: None,
             locked_out: None,
             registration: PollTimer::default(),
@@ -123,7 +127,9 @@ impl LiveRun {
 
     /// The process exists, and is probed from `first` on.
     pub(super) fn begin_probing(&mut self, now: Moment, first: Moment) {
-        self.probe.schedule(first);
+        if self.held.is_none() {
+            self.probe.schedule(first);
+        }
         self.controller.iter_mut().for_each(|controller| controller.probe.schedule(first));
         self.progress.schedule(now + PROGRESS_INTERVAL);
     }
@@ -245,7 +251,7 @@ impl Service {
 
     /// Handles a probe of the broker's listener.
     pub(super) fn handle_broker(&mut self, now: Moment, run: RunId, outcome: BrokerOutcome, out: &mut Context) {
-        let Some(live) = self.live_run(run) else { return };
+        let Some(live) = self.live_run(run).filter(|live| live.held.is_none()) else { return };
         live.refuses = outcome == BrokerOutcome::Refused;
         let probed = match outcome {
             BrokerOutcome::Responds { lists_itself, controller: _ } => {
@@ -391,6 +397,7 @@ impl Service {
     /// Sends the probes of a running service that are due.
     pub(super) fn tick_running(&mut self, now: Moment, out: &mut Context) {
         self.poll_controller(now, out);
+        self.poll_held_broker(now, out);
         let role = self.role();
         let State::Running(live) = &mut self.state else { return };
         let run = live.run.id;
@@ -450,6 +457,7 @@ impl Service {
     pub(super) fn readiness(&self) -> BrokerReadiness {
         match self.live() {
             None => BrokerReadiness::Down,
+            Some(live) if live.held.is_some() => BrokerReadiness::Down,
             Some(live) if live.level == Level::Ready && live.is_in_sync() => BrokerReadiness::InSync,
             Some(live) if live.level == Level::Ready => BrokerReadiness::Serving,
             Some(live) if live.watch.recovering() && !live.served() => BrokerReadiness::Recovering,

@@ -234,6 +234,7 @@ impl Service {
         match &self.state {
             State::Down => ServiceState::Down,
             State::Waiting(_) => ServiceState::Waiting,
+            State::Running(live) if live.held.is_some() => ServiceState::Waiting,
             State::Running(live) => match live.level {
                 Level::Starting => ServiceState::Starting,
                 Level::Up => ServiceState::Up,
@@ -302,7 +303,15 @@ impl Service {
     /// Starts a new run. `previous_session` is a session that held the broker's registration before, so it cannot
     /// belong to this run.
     pub(super) fn spawn(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) {
-        let (role, run) = (self.role(), out.next_run);
+        let role = self.role();
+        let run = self.begin_run(now, previous_session, out);
+        out.say(Notice::Starts { role, run });
+        out.act(Action::Spawn { role, run });
+    }
+
+    /// Enters the state `Running`. The caller orders the process.
+    pub(super) fn begin_run(&mut self, now: Moment, previous_session: Option<SessionId>, out: &mut Context) -> RunId {
+        let run = out.next_run;
         out.next_run = run.next();
         self.is_on_trial = true;
         self.starts = self.starts.saturating_add(u32::from(!std::mem::take(&mut self.restarts_on_request)));
@@ -322,8 +331,7 @@ impl Service {
         live.previous_session = previous_session;
         live.controller = self.is_combined().then(|| SharedController::new(now, false));
         self.enter(now, State::Running(Box::new(live)));
-        out.say(Notice::Starts { role, run });
-        out.act(Action::Spawn { role, run });
+        run
     }
 
     /// The process of `run` exists.
@@ -358,6 +366,7 @@ impl Service {
             (Ok((_, evidence)), Some(kind)) => (ExitCause::Health(kind), evidence.last_lines),
             (Ok((status, evidence)), None) => {
                 let killed = stopping.and_then(|stopping| stopping.killed);
+                let role = if stopping.is_some_and(|stopping| stopping.only_voted) { Role::Controller } else { role };
                 let must_log_stop = (role, out.policy.quorum) == (Role::Kafka, Role::Controller)
                     && ended.must_log_stop()
                     && stopping.is_none_or(|stopping| stopping.may_have_logs);
@@ -412,7 +421,8 @@ impl Service {
             State::Running(live) => {
                 let timers = [&live.probe, &live.progress, &live.registration, &live.in_sync];
                 let controller = live.controller.as_ref().and_then(|controller| controller.probe.wakeup());
-                earliest([earliest(timers.map(|timer| timer.wakeup())), live.look_at, controller])
+                let held = live.held.as_ref().and_then(|held| held.preflight.wakeup());
+                earliest([earliest(timers.map(|timer| timer.wakeup())), live.look_at, controller, held])
             }
             State::Stopping(stopping) => stopping.wakeup(),
             State::Backoff { until, .. } => Some(*until),

@@ -21,8 +21,12 @@ impl Supervisor {
             |service: &&Service| policy.roles.has(service.role()) || policy.other_member == Some(service.role());
         let services = self.jvms.iter().filter(is_configured);
         let views = |service: &Service| {
-            let view = service.view();
-            service.controller_view(&view).into_iter().chain([view])
+            let mut view = service.view();
+            let controller = service.controller_view(&view);
+            if service.held_broker().is_some() {
+                (view.pid, view.run) = (None, None);
+            }
+            controller.into_iter().chain([view])
         };
         let services: Vec<ServiceView> = services.flat_map(views).collect();
         NodeView {
@@ -91,6 +95,9 @@ impl Supervisor {
     fn waits(&self, service: &Service, now: Moment) -> Vec<WaitReason> {
         let since = now.since(service.since);
         let stops = self.leaving.stop().is_some() && !self.keeps(service.role());
+        if let Some(held) = service.held_broker() {
+            return held.reasons.clone();
+        }
         let mut reasons = match &service.state {
             State::Down if service.roles.kafka && self.leaving.stop().is_some() => {
                 return self.fencing.reason(&self.out).into_iter().collect();
@@ -165,8 +172,8 @@ impl Supervisor {
         }
         let error = match &live.sync {
             Some(InSyncOutcome::Seen(Partitions { behind: 0, .. })) => return None,
-            Some(InSyncOutcome::Seen(Partitions { behind, replicas, .. })) => {
-                return Some(WaitReason::BehindInSync { behind: *behind, replicas: *replicas });
+            Some(InSyncOutcome::Seen(Partitions { behind, replicas, offline, .. })) => {
+                return Some(WaitReason::BehindInSync { behind: *behind, replicas: *replicas, offline: *offline });
             }
             Some(InSyncOutcome::Unreadable(error)) => error.clone(),
             None => String::new(),
@@ -266,7 +273,7 @@ impl Supervisor {
     pub(super) fn reaches(&self, level: ReadinessLevel) -> bool {
         let (roles, kafka) = (self.out.policy.roles, self.jvms.broker());
         let broker = match level {
-            ReadinessLevel::Started => kafka.live().is_some_and(|live| live.run.pid.is_some()),
+            ReadinessLevel::Started => kafka.live().is_some_and(|live| live.run.pid.is_some() && live.held.is_none()),
             ReadinessLevel::Serving => kafka.ready().is_some(),
             ReadinessLevel::InSync => kafka.ready().is_some_and(LiveRun::is_in_sync),
         };

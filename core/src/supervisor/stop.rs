@@ -224,7 +224,7 @@ impl Supervisor {
         self.jvms.broker_mut().give_up_start(now);
         let Some(live) = self.jvms.broker().live() else { return };
         let grace = self.out.policy.grace;
-        let reason = if live.served() {
+        let reason = if live.served() || live.held.is_some() {
             usual
         } else if has_no_quorum && live.only_waits_for_quorum() {
             SignalReason::NeverHadQuorum
@@ -347,6 +347,8 @@ pub(super) struct StoppingRun {
     pub(super) hang: Option<HangKind>,
     /// A broker may have opened its logs, and must close them for a clean stop.
     pub(super) may_have_logs: bool,
+    /// A combined JVM has run only its controller, and stops as one.
+    pub(super) only_voted: bool,
     /// Decides when the first SIGKILL is sent.
     timer: KillTimer,
     /// When SIGKILL is repeated; `None` before the first one.
@@ -398,6 +400,7 @@ impl Service {
         let live = self.live()?;
         let progress = PollTimer::due(now);
         let leaders = match self.role() {
+            Role::Kafka if live.held.is_some() => PollTimer::default(),
             // The read of the ISRs shows the leaderships too: if one is in flight, do not send another.
             Role::Kafka if live.in_sync.sent_at().is_some() => live.in_sync,
             Role::Kafka => PollTimer::due(now),
@@ -411,6 +414,7 @@ impl Service {
             is_abandoned: false,
             hang,
             may_have_logs,
+            only_voted: live.held.is_some(),
             timer,
             kill_again: None,
             progress,

@@ -16,6 +16,8 @@ pub(super) struct Wait {
     /// When the last preflight check succeeded; `None` before the first one, and after a failure. A quorum member
     /// starts at once after a success.
     passed_at: Option<Moment>,
+    /// That check had no quorum to ask, so it must be repeated with one.
+    lacked_quorum: bool,
     /// What blocks the start, according to the last preflight check.
     pub(super) blockers: Vec<WaitReason>,
     /// Polls the registration. Idle without a quorum, and before the first successful preflight check.
@@ -35,6 +37,7 @@ impl Wait {
         Wait {
             preflight: PollTimer::due(now),
             passed_at: None,
+            lacked_quorum: false,
             blockers: Vec::new(),
             registration: PollTimer::default(),
             registration_seen: None,
@@ -53,7 +56,7 @@ impl Wait {
         } else if self.may_start(now) {
             self.registration.start(now); // a poll that is already scheduled keeps its time
         } else if self.blockers.is_empty() {
-            self.preflight.schedule_by(now); // the last check is too old for a start
+            self.preflight.schedule_by(now); // the last check is too old for a start, or had no quorum
         }
         if self.preflight.poll(now) != Poll::NotDue {
             out.probe(Probe::Preflight { role });
@@ -77,7 +80,7 @@ impl Wait {
         if !self.blockers.is_empty() {
             return self.blockers.clone();
         }
-        if self.passed_at.is_none() {
+        if self.passed_at.is_none() || (self.lacked_quorum && !self.preflight.is_idle()) {
             return vec![WaitReason::Preflight];
         }
         self.registration_reason(now, out).into_iter().collect()
@@ -105,7 +108,7 @@ impl Wait {
 
     /// The last preflight check succeeded, and is recent enough for a start.
     fn may_start(&self, now: Moment) -> bool {
-        self.passed_at.is_some_and(|at| now.since(at) <= PREFLIGHT_VALID)
+        !self.lacked_quorum && self.passed_at.is_some_and(|at| now.since(at) <= PREFLIGHT_VALID)
     }
 }
 
@@ -118,18 +121,22 @@ impl Service {
     /// Handles the result of a preflight check.
     pub(super) fn handle_preflight(&mut self, now: Moment, outcome: PreflightOutcome, out: &mut Context) {
         let role = self.role();
-        let State::Waiting(wait) = &mut self.state else { return }; // too late: the service no longer waits
+        let State::Waiting(wait) = &mut self.state else { return self.handle_held_broker(now, outcome, out) };
+        if let PreflightOutcome::Blocked(reasons) | PreflightOutcome::OnlyVote(reasons) = &outcome {
+            for reason in reasons.iter().filter(|reason| !wait.blockers.contains(reason)) {
+                out.say(Notice::Waits { role, reason: reason.clone() });
+            }
+        }
         match outcome {
             PreflightOutcome::Passed if role != Role::Kafka => self.spawn(now, None, out),
-            PreflightOutcome::Passed => {
+            PreflightOutcome::Passed | PreflightOutcome::AfterQuorum => {
                 wait.passed_at = Some(now);
+                wait.lacked_quorum = outcome == PreflightOutcome::AfterQuorum;
                 wait.blockers.clear();
                 wait.preflight.stop();
             }
+            PreflightOutcome::OnlyVote(reasons) => self.spawn_voter(now, reasons, out),
             PreflightOutcome::Blocked(reasons) => {
-                for reason in reasons.iter().filter(|reason| !wait.blockers.contains(reason)) {
-                    out.say(Notice::Waits { role, reason: reason.clone() });
-                }
                 wait.passed_at = None;
                 wait.blockers = reasons;
                 wait.preflight.schedule(now + WAIT_INTERVAL);

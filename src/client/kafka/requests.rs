@@ -1,5 +1,5 @@
 //! The requests that commands send to brokers through a `broker::BrokerClient`: cluster and topic metadata, creating
-//! and deleting topics, records, reassignments, and the election of preferred leaders.
+//! and deleting topics, records, reassignments, and the election of leaders.
 //!
 //! All brokers from Kafka 2.6 to 4.4 support one of the versions used here, except for UpdateFeatures, which only
 //! clusters without ZooKeeper need.
@@ -54,6 +54,8 @@ const REASSIGNMENTS: Api = (ApiKey::ListPartitionReassignments, 0, 0);
 const ELECT_LEADERS: Api = (ApiKey::ElectLeaders, 1, 1);
 /// ElectLeaders: elect the first replica in each partition's replica list, if it is in sync.
 const PREFERRED: i8 = 0;
+/// ElectLeaders: elect the first replica that runs, if the partition has no leader.
+const UNCLEAN: i8 = 1;
 /// Since v1 (Kafka 3.3), the request names the kind of change.
 const UPDATE_FEATURES: Api = (ApiKey::UpdateFeatures, 1, 2);
 /// UpdateFeatures: only raise the level.
@@ -65,15 +67,15 @@ const ACKS_ALL: i16 = -1;
 /// KafkaApis creates that metadata since v11.
 const FETCH: Api = (ApiKey::Fetch, 11, 11);
 /// The replica id of a fetch request by a consumer.
-const CONSUMER: i32 = -1;
+pub(super) const CONSUMER: i32 = -1;
 /// The id and epoch of a fetch request without a fetch session.
 const NO_SESSION: (i32, i32) = (0, -1);
 const FETCH_BYTES: i32 = 1024 * 1024;
-const LIST_OFFSETS: Api = (ApiKey::ListOffsets, 1, 5);
+pub(super) const LIST_OFFSETS: Api = (ApiKey::ListOffsets, 1, 5);
 /// ListOffsets: the offset after the last record that consumers can read.
-const LATEST: i64 = -1;
+pub(super) const LATEST: i64 = -1;
 /// ListOffsets: the first offset that can be read.
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
 
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMetadata {
@@ -293,6 +295,15 @@ impl BrokerClient {
     /// Elects the preferred replicas of these partitions as leaders; only the controller can do this. Returns how many
     /// of them lead, or the error if none does.
     pub async fn elect_preferred(&mut self, partitions: &[(&str, i32)], limit: Duration) -> Result<usize, KafkaError> {
+        self.elect(PREFERRED, partitions, limit).await
+    }
+
+    /// As [`BrokerClient::elect_preferred`], but elects a replica that is not in sync, which can lose records.
+    pub async fn elect_unclean(&mut self, partitions: &[(&str, i32)], limit: Duration) -> Result<usize, KafkaError> {
+        self.elect(UNCLEAN, partitions, limit).await
+    }
+
+    async fn elect(&mut self, kind: i8, partitions: &[(&str, i32)], limit: Duration) -> Result<usize, KafkaError> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
         let topics = topics.into_iter().map(|(topic, partitions)| {
@@ -301,7 +312,7 @@ impl BrokerClient {
         // The broker gets less time than this function waits, so that its own error message arrives if the election
         // takes too long.
         let request = api::ElectLeadersRequest::default()
-            .with_election_type(PREFERRED)
+            .with_election_type(kind)
             .with_topic_partitions(Some(topics.collect()))
             .with_timeout_ms(millis(limit.mul_f64(0.8)));
         let answer: api::ElectLeadersResponse = self.call(ELECT_LEADERS, limit, &request).await?;

@@ -1,31 +1,28 @@
-//! Keeps a quorum member without data from starting while its vote could lose metadata. `runtime::probes` asks before
-//! each start, and `checks::empty_start` decides.
+//! Keeps a quorum member without data from starting while its vote could lose metadata, and the only voter while a
+//! broker has more. `runtime::preflight` asks before each start, and `recovery::members` decides.
 //!
 //! A JVM without a quorum does not tell whether it has data, so the members of a new cluster must recognize each other
-//! before their JVMs start. Meanwhile the supervisor listens on the port that only other members use. The question is a
-//! connection that is closed without a byte, which a JVM on that port ignores.
+//! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use.
 //!
 //! Effects: reads the data directory; removes a file; listens on a port, on a thread; TCP connections to other voters.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
-use std::io::{self, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use crate::checks::preflight::{
     first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve, unmounted_log,
 };
 use crate::checks::{
-    EmptyStart, Finding, Guard, START_EMPTY, VOTERS, Voter, empty_dynamic_start, empty_member, empty_start,
-    may_have_quorum, metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum, unformatted, unseen_quorum,
+    Finding, Guard, START_EMPTY, VOTERS, brokers_have_more, empty_member, metadata_elsewhere, metadata_unmounted,
+    outnumbered, static_quorum, unformatted, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial;
@@ -38,8 +35,12 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
 use crate::machine::last_start;
 use crate::machine::node_release::has_data;
-use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role};
+use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role, Voter, may_have_quorum};
 use crate::plan::Plan;
+use crate::recovery::members::{EmptyStart, empty_dynamic_start, empty_start};
+use crate::recovery::stand_in::{StandIn, exchange};
+use crate::recovery::survey::{Inquire, Inquiry};
+use crate::recovery::witnesses::contradicting;
 
 /// The two answers of a waiting member, and the message that a new cluster starts. Nodes of all versions share them.
 /// In a dynamic quorum an answer is followed by the id of the member's directory.
@@ -49,9 +50,17 @@ const FORM: &[u8] = b"kafka-node: form\n";
 
 /// The time limit of one exchange with another voter.
 const LIMIT: Duration = Duration::from_millis(1500);
-/// How long the listener waits for the first byte or the end of a connection, and for the next connection.
-const READ_LIMIT: Duration = Duration::from_millis(200);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
+/// A combined JVM with data does not respond while Java starts, so two new machines that boot together with it would
+/// take it for absent, and form a new cluster. Its node has no broker port to stand in on.
+const SILENT_JVM_PATIENCE: Duration = Duration::from_secs(15);
+
+/// Whether a member may start.
+pub(crate) enum Admission {
+    Wait(Finding),
+    Start,
+    /// It starts as a member of a new, empty quorum.
+    NewCluster,
+}
 
 /// What a supervisor keeps while its quorum member waits without data.
 #[derive(Default)]
@@ -59,46 +68,52 @@ pub(crate) struct EmptyMember {
     listener: Option<Listener>,
     /// The controller's directory was formatted during this wait, so no quorum knows its id.
     is_new_directory: bool,
+    /// From when on the members without data may form a cluster although a combined node is silent.
+    forms_without: Option<Deadline>,
 }
 
 impl EmptyMember {
     /// The port on which this supervisor listens in the place of its member.
     pub(crate) fn port(&self) -> Option<u16> {
-        self.listener.as_ref().map(|listener| listener.port)
+        self.listener.as_ref().map(|listener| listener.stand_in.port)
     }
 
-    /// The reason why the member `role`, which nothing else blocks, must not start yet. Without a reason, its port is
-    /// free. Blocks.
-    pub(crate) fn obstacle(&mut self, plan: &Plan, role: Role, format: &Format) -> Option<Finding> {
-        let obstacle = self.decide(plan, role, format).unwrap_or_else(|error| Some(unformatted(error)));
-        if obstacle.is_none() {
+    /// Decides for the member `role`, which nothing else blocks. Unless it has to wait, its port is free. Blocks.
+    pub(crate) fn admit(&mut self, plan: &Plan, role: Role, format: &Format, inquire: Inquire) -> Admission {
+        let admission = self.decide(plan, role, format, inquire).unwrap_or_else(|it| Admission::Wait(unformatted(it)));
+        if !matches!(admission, Admission::Wait(_)) {
             *self = EmptyMember::default();
         }
-        obstacle
+        admission
     }
 
-    fn decide(&mut self, plan: &Plan, role: Role, format: &Format) -> Result<Option<Finding>, String> {
+    fn decide(&mut self, plan: &Plan, role: Role, format: &Format, inquire: Inquire) -> Result<Admission, String> {
+        let config = plan.config_of(role);
+        let consent = config.paths.runtime_dir.join(START_EMPTY);
         if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
             // The others must not count on this member for a new cluster.
             self.listener = None;
-            let config = plan.config_of(role);
             if let Some(finding) = without_quorum(config, role, finding) {
-                return Ok(Some(finding));
+                return Ok(Admission::Wait(finding));
             }
             if config.is_dynamic(role) {
                 (format.directory)(plan)?;
             }
-            let _ = fs::remove_file(config.paths.runtime_dir.join(START_EMPTY));
-            return Ok(None);
+            let _ = fs::remove_file(consent);
+            return Ok(Admission::Start);
         }
-        let (config, Some(mut own)) = (plan.config_of(role), own_state(plan, role)) else { return Ok(None) };
-        let consent = config.paths.runtime_dir.join(START_EMPTY);
+        let Some(mut own) = own_state(plan, role) else {
+            return Ok(match only_voter(plan, role, inquire) {
+                Admission::Wait(_) if fs::remove_file(consent).is_ok() => Admission::Start,
+                admission => admission,
+            });
+        };
         self.is_new_directory |= is_unformatted(config);
         let directory = config.is_dynamic(role).then(|| (format.directory)(plan)).transpose()?;
         match directory {
             // An operator can allow a new cluster, or the start in a quorum that kafka-node cannot see.
             Some(_) if consent.exists() => own = Voter::New,
-            None if fs::remove_file(&consent).is_ok() => return Ok(None),
+            None if fs::remove_file(&consent).is_ok() => return Ok(Admission::Start),
             Some(_) | None => {}
         }
         let own = (own, directory);
@@ -107,8 +122,20 @@ impl EmptyMember {
             // Without a listener the others take this member for silent, which only makes them wait.
             self.listener = Listener::open(config, role, own).ok();
         }
-        let Survey { start, finding, members, .. } =
-            survey(config, role, own, (self.is_new_directory && !was_static(config)) || consent.exists());
+        let needs_no_leader = (self.is_new_directory && !was_static(config)) || consent.exists();
+        let mut survey = survey(config, role, own, needs_no_leader);
+        if !consent.exists() {
+            survey.hear_brokers(plan, role, inquire);
+        }
+        let Survey { mut start, finding, members, .. } = survey;
+        let is_silent_jvm = |(node, (state, _)): (&Node, &Member)| node.is_combined() && *state == Voter::Silent;
+        if start == EmptyStart::Form && voters(config, role).zip(&members).any(is_silent_jvm) {
+            if !self.forms_without.get_or_insert_with(|| Deadline::after(SILENT_JVM_PATIENCE)).is_over() {
+                start = EmptyStart::Wait;
+            }
+        } else {
+            self.forms_without = None;
+        }
         if start == EmptyStart::Form {
             if directory.is_some() {
                 let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
@@ -119,13 +146,36 @@ impl EmptyMember {
             }
             announce_new_cluster(config, role, &members);
         }
+        let has_quorum = members.iter().any(|(state, _)| *state == Voter::InQuorum);
+        if start == EmptyStart::Join && role == Role::Controller && !has_quorum {
+            let _ = inquire(config, Inquiry::Resignation);
+        }
         let is_formed = self.listener.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
         if start == EmptyStart::Wait && !is_formed {
-            return Ok(Some(finding));
+            return Ok(Admission::Wait(finding));
         }
         let _ = fs::remove_file(consent);
-        Ok(None)
+        Ok(if start == EmptyStart::Form || is_formed { Admission::NewCluster } else { Admission::Start })
     }
+}
+
+/// Decides for a member that needs no other one. The only voter makes a quorum of whatever it has.
+fn only_voter(plan: &Plan, role: Role, inquire: Inquire) -> Admission {
+    let config = plan.config_of(role);
+    if !keeps_metadata(plan, role) || !config.this_node().votes || voters(config, role).count() != 1 {
+        return Admission::Start;
+    }
+    let is_empty = is_member_empty(config, role);
+    // Brokers have no copy of ZooKeeper's data to compare with.
+    if !is_empty && role == Role::ZooKeeper {
+        return Admission::Start;
+    }
+    let with_data = if is_empty { Vec::new() } else { vec![config.this_node().name.clone()] };
+    let nodes = contradicting(plan, &with_data, Vec::new(), inquire);
+    if !nodes.is_empty() {
+        return Admission::Wait(brokers_have_more(config, role, &nodes, is_empty));
+    }
+    if is_empty { Admission::NewCluster } else { Admission::Start }
 }
 
 /// How the directory of a controller is formatted for a dynamic quorum.
@@ -140,14 +190,17 @@ pub(crate) struct Format {
 type Member = (Voter, Option<DirectoryId>);
 
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
-pub(crate) fn finding(plan: &Plan, role: Role) -> Option<Finding> {
+pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Finding> {
     if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
         return without_quorum(plan.config_of(role), role, finding);
     }
-    let (config, own) = (plan.config_of(role), own_state(plan, role)?);
-    let Survey { start, finding, .. } =
-        survey(config, role, (own, None), is_unformatted(config) && !was_static(config));
-    (start == EmptyStart::Wait).then_some(finding)
+    let Some(own) = own_state(plan, role) else {
+        return if let Admission::Wait(finding) = only_voter(plan, role, inquire) { Some(finding) } else { None };
+    };
+    let config = plan.config_of(role);
+    let mut survey = survey(config, role, (own, None), is_unformatted(config) && !was_static(config));
+    survey.hear_brokers(plan, role, inquire);
+    (survey.start == EmptyStart::Wait).then_some(survey.finding)
 }
 
 /// Whether the controller's directory has no id. One that has lost only its log keeps its id, and with that its vote.
@@ -232,6 +285,32 @@ struct Survey {
     unseen: Option<String>,
 }
 
+impl Survey {
+    /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
+    fn hear_brokers(&mut self, plan: &Plan, role: Role, inquire: Inquire) {
+        let config = plan.config_of(role);
+        let with_state = |wanted: Voter| {
+            let each = voters(config, role).zip(&self.members);
+            each.filter(move |(_, (state, _))| *state == wanted).map(|(node, _)| node)
+        };
+        let with_data: Vec<NodeName> = with_state(Voter::Running).map(|node| node.name.clone()).collect();
+        let makes_quorum = match self.start {
+            EmptyStart::Form => true,
+            EmptyStart::Join => role == Role::Controller && with_state(Voter::InQuorum).next().is_none(),
+            EmptyStart::Wait => false,
+        };
+        if !makes_quorum {
+            return;
+        }
+        let new = with_state(Voter::New).map(|node| node.broker).collect();
+        let nodes = contradicting(plan, &with_data, new, inquire);
+        if !nodes.is_empty() {
+            self.start = EmptyStart::Wait;
+            self.finding = brokers_have_more(config, role, &nodes, with_data.is_empty());
+        }
+    }
+}
+
 /// Queries all other voters, and decides. With `needs_no_leader`, a controller joins a dynamic quorum that it cannot see.
 fn survey(config: &Config, role: Role, own: Member, needs_no_leader: bool) -> Survey {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();
@@ -284,7 +363,7 @@ fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
         node.name != config.this_node().name && matches!(state, Voter::New | Voter::Emptied)
     });
     let waiting: Vec<String> = waiting.map(|(node, _)| address(config, role, node)).collect();
-    let tell = async move || drop(in_parallel(waiting.into_iter().map(|address| exchange(address, FORM))).await);
+    let tell = async move || drop(in_parallel(waiting.into_iter().map(|address| exchange(address, FORM, LIMIT))).await);
     block_on(Deadline::after(LIMIT * 2), tell);
 }
 
@@ -322,7 +401,7 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Ve
     if states.contains(&Voter::InQuorum) {
         return (states.into_iter().map(|state| (state, None)).collect(), None);
     }
-    let replies = in_parallel(addresses.iter().map(|address| exchange(address.clone(), b""))).await;
+    let replies = in_parallel(addresses.iter().map(|address| exchange(address.clone(), b"", LIMIT))).await;
     let each = states.into_iter().zip(replies).map(|(state, reply)| {
         let reply = reply.flatten().unwrap_or_default();
         let known = [(NEW, Voter::New), (EMPTIED, Voter::Emptied)].into_iter();
@@ -351,73 +430,34 @@ async fn awaits_followers(address: &str) -> bool {
     timeout(LIMIT, stream.read_u8()).await.is_err()
 }
 
-/// Sends `message`, and returns the whole reply.
-async fn exchange(address: String, message: &'static [u8]) -> Option<Vec<u8>> {
-    let talk = async {
-        let (mut stream, mut reply) = (dial::connect(&address).await.ok()?, Vec::new());
-        stream.write_all(message).await.ok()?;
-        stream.shutdown().await.ok()?;
-        stream.take(64).read_to_end(&mut reply).await.ok()?;
-        Some(reply)
-    };
-    timeout(LIMIT, talk).await.ok()?
-}
-
 /// Answers the other members without data, until it is dropped.
 struct Listener {
-    port: u16,
+    stand_in: StandIn,
     own: Member,
     /// Another member has found that this is a new cluster.
     is_formed: Arc<AtomicBool>,
-    is_closed: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
 }
 
 impl Listener {
     fn open(config: &Config, role: Role, own: Member) -> io::Result<Listener> {
-        let (host, port) = (&config.this_node().address, port(config, role));
+        let host = &config.this_node().address;
         let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        let socket = TcpListener::bind((address, port)).or_else(|error| match error.kind() {
-            // Behind NAT, this machine does not have the address that the others use.
-            io::ErrorKind::AddrNotAvailable => TcpListener::bind(("0.0.0.0", port)),
-            _ => Err(error),
-        })?;
-        socket.set_nonblocking(true)?;
-        let (is_formed, is_closed) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
-        let (formed, closed) = (Arc::clone(&is_formed), Arc::clone(&is_closed));
-        let thread = thread::Builder::new().name("empty-member".into()).spawn(move || {
-            while !closed.load(Ordering::Relaxed) {
-                match socket.accept() {
-                    Ok((stream, _)) => drop(answer(stream, own, &formed)),
-                    Err(_) => thread::sleep(ACCEPT_PAUSE),
-                }
-            }
-        })?;
-        Ok(Listener { port, own, is_formed, is_closed, thread: Some(thread) })
+        let is_formed = Arc::<AtomicBool>::default();
+        let formed = Arc::clone(&is_formed);
+        let stand_in = StandIn::open(address, port(config, role), move |message| reply(message, own, &formed))?;
+        Ok(Listener { stand_in, own, is_formed })
     }
 }
 
-/// A request of a JVM gets no reply.
-fn answer(mut stream: TcpStream, (own, directory): Member, is_formed: &AtomicBool) -> io::Result<()> {
-    let mut message = [0; 64];
-    stream.set_read_timeout(Some(READ_LIMIT))?;
-    let length = stream.read(&mut message)?;
-    match message.get(..length) {
-        Some([]) => {
-            let directory = directory.map(|id| id.to_string()).unwrap_or_default();
-            stream.write_all(&[if own == Voter::New { NEW } else { EMPTIED }, directory.as_bytes()].concat())?;
-        }
-        Some(FORM) => is_formed.store(true, Ordering::Relaxed),
-        Some(_) | None => {}
+fn reply(message: &[u8], (own, directory): Member, is_formed: &AtomicBool) -> Vec<u8> {
+    if message == FORM {
+        is_formed.store(true, Ordering::Relaxed);
     }
-    Ok(())
-}
-
-impl Drop for Listener {
-    fn drop(&mut self) {
-        self.is_closed.store(true, Ordering::Relaxed);
-        let _ = self.thread.take().map(JoinHandle::join);
+    if !message.is_empty() {
+        return Vec::new();
     }
+    let directory = directory.map(|id| id.to_string()).unwrap_or_default();
+    [if own == Voter::New { NEW } else { EMPTIED }, directory.as_bytes()].concat()
 }
 
 #[cfg(test)]
@@ -425,8 +465,16 @@ mod tests {
     use super::*;
     use crate::machine::host::facts_with;
     use crate::plan::{Java, KafkaInstall, make};
+    use crate::recovery::survey::inquire_directly;
 
     const FORMAT: Format = Format { directory: |_| Ok(DirectoryId([1; 16])), first_voters: |_, _| Ok(()) };
+
+    fn obstacle(plan: &Plan) -> Option<Finding> {
+        match EmptyMember::default().admit(plan, Role::Controller, &FORMAT, inquire_directly) {
+            Admission::Wait(finding) => Some(finding),
+            Admission::Start | Admission::NewCluster => None,
+        }
+    }
 
     #[test]
     fn the_advised_move_fails_without_its_target_and_does_not_rename_the_log() {
@@ -473,8 +521,8 @@ mod tests {
             let java = Java { home: "/".into(), version: "17".into(), major: 17, found: String::new() };
             let plan = make(config, facts_with(&HostRoot::machine(), java, KafkaInstall::default()).expect("facts"));
 
-            let held = EmptyMember::default().obstacle(&plan, Role::Controller, &FORMAT);
-            for found in [held, finding(&plan, Role::Controller)] {
+            let held = obstacle(&plan);
+            for found in [held, finding(&plan, Role::Controller, inquire_directly)] {
                 let found = found.unwrap_or_else(|| panic!("it starts: {quorum}, {last}"));
                 assert_eq!(found.guard(), Some(Guard::MetadataElsewhere), "{quorum}, {last}");
                 assert!(found.remedy.contains(&placed("mv -t @/new @/old/meta.properties")), "{found}");
@@ -487,7 +535,7 @@ mod tests {
             assert!(found.text.contains(&placed("@/old is not mounted")), "{found}");
             write("old/meta.properties", "cluster.id=orders\n");
             write("new/__cluster_metadata-0/00000000000000000000.log", "");
-            assert!(EmptyMember::default().obstacle(&plan, Role::Controller, &FORMAT).is_none(), "it was copied");
+            assert!(obstacle(&plan).is_none(), "it was copied");
         }
     }
 }

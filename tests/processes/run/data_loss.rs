@@ -97,7 +97,7 @@ fn remove_a_directory_with_a_duplicate(node: &Node) {
 
 #[test]
 fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
-    let mut node = Node::new(99, "");
+    let mut node = with_data(Node::new(99, ""));
     remove_a_directory_with_a_duplicate(&node);
     node.run();
     node.status_with("refusing", |status| waits_for(status, "has the only copy of orders-0"));

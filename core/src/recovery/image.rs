@@ -1,0 +1,232 @@
+//! What a KRaft metadata log says about partitions, and about which brokers are fenced. `metadata_copy` feeds it the
+//! records.
+//!
+//! No library decodes these records. Their fields are those of `metadata/src/main/resources/common/metadata/*.json` in
+//! Kafka 3.3 to 4.4. All other types of records are skipped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::{BrokerId, Fields};
+
+use super::copies::PartitionState;
+
+pub const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+
+// From Kafka's `MetadataRecordType`.
+const REGISTER_BROKER: u32 = 0;
+const UNREGISTER_BROKER: u32 = 1;
+const TOPIC: u32 = 2;
+const PARTITION: u32 = 3;
+const CONFIG: u32 = 4;
+const PARTITION_CHANGE: u32 = 5;
+const FENCE_BROKER: u32 = 7;
+const UNFENCE_BROKER: u32 = 8;
+const REMOVE_TOPIC: u32 = 9;
+const REGISTRATION_CHANGE: u32 = 17;
+const NO_OP: u32 = 20;
+
+/// The last version of the records about partitions whose fields are known.
+const LAST_VERSION: u32 = 2;
+/// From Kafka's `ConfigResource.Type`.
+const OF_TOPIC: u8 = 2;
+/// The leader in a change that keeps the leader.
+const SAME_LEADER: i32 = -2;
+const WHAT: &str = "a record of the metadata log";
+
+type TopicId = [u8; 16];
+
+#[derive(Clone, Debug, Default)]
+pub struct Image {
+    topics: BTreeMap<TopicId, Topic>,
+    /// The topics that have [`UNCLEAN_ELECTION`] set.
+    unclean_topics: BTreeMap<String, bool>,
+    /// The nodes for which it is set to true; the empty name stands for all.
+    unclean_nodes: BTreeSet<String>,
+    unfenced: BTreeSet<BrokerId>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Topic {
+    name: String,
+    partitions: BTreeMap<i32, PartitionState>,
+}
+
+/// What a record was about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// The leader writes two such records a second.
+    Nothing,
+    /// Contains its name.
+    NewTopic(String),
+    OtherChange,
+}
+
+impl Image {
+    /// Applies the value of a record that is no control record.
+    pub fn apply(&mut self, value: &[u8]) -> Result<Applied, String> {
+        let fields = &mut Fields::new(value);
+        let _frame_version = fields.varint(WHAT)?;
+        let kind = fields.varint(WHAT)?;
+        let version = fields.varint(WHAT)?;
+        match kind {
+            NO_OP => return Ok(Applied::Nothing),
+            TOPIC => {
+                let name = text(fields)?;
+                self.topics.insert(fields.take(WHAT)?, Topic { name: name.clone(), ..Topic::default() });
+                return Ok(Applied::NewTopic(name));
+            }
+            REMOVE_TOPIC => {
+                if let Some(topic) = self.topics.remove(&fields.take(WHAT)?) {
+                    self.unclean_topics.remove(&topic.name);
+                }
+            }
+            PARTITION | PARTITION_CHANGE if version > LAST_VERSION => {
+                return Err(format!("the metadata log has records about partitions in the unknown version {version}"));
+            }
+            PARTITION => self.add_partition(fields, version)?,
+            PARTITION_CHANGE => self.change_partition(fields)?,
+            CONFIG => self.change_setting(fields)?,
+            REGISTER_BROKER => self.register_broker(fields, version)?,
+            UNREGISTER_BROKER | FENCE_BROKER => drop(self.unfenced.remove(&broker(fields)?)),
+            UNFENCE_BROKER => drop(self.unfenced.insert(broker(fields)?)),
+            REGISTRATION_CHANGE => self.change_registration(fields)?,
+            _ => {} // no other record concerns an election
+        }
+        Ok(Applied::OtherChange)
+    }
+
+    /// The partitions with a replica on `broker`. `unclean_by_default`: a properties file sets [`UNCLEAN_ELECTION`].
+    pub fn partitions_of(&self, broker: BrokerId, unclean_by_default: bool) -> Vec<PartitionState> {
+        let default = unclean_by_default || !self.unclean_nodes.is_empty();
+        let mut found = Vec::new();
+        for topic in self.topics.values() {
+            let elects_unclean = self.unclean_topics.get(&topic.name).copied().unwrap_or(default);
+            for state in topic.partitions.values().filter(|state| state.replicas.contains(&broker)) {
+                let unfenced_eligible = state.eligible.iter().copied().filter(|it| self.is_unfenced(*it)).collect();
+                found.push(PartitionState { elects_unclean, unfenced_eligible, ..state.clone() });
+            }
+        }
+        found
+    }
+
+    pub fn is_unfenced(&self, broker: BrokerId) -> bool {
+        self.unfenced.contains(&broker)
+    }
+
+    fn add_partition(&mut self, fields: &mut Fields<'_>, version: u32) -> Result<(), String> {
+        let index = fields.int(WHAT)?;
+        let Some(topic) = self.topics.get_mut(&fields.take(WHAT)?) else { return Ok(()) };
+        let mut state = PartitionState { id: (topic.name.clone(), index), ..PartitionState::default() };
+        state.replicas = brokers(fields)?;
+        state.in_sync = brokers(fields)?;
+        let _removing = brokers(fields)?;
+        let _adding = brokers(fields)?;
+        state.leader = leader(fields.int(WHAT)?);
+        let _epochs = fields.long(WHAT)?;
+        let directories = if version >= 1 { fields.compact(WHAT)? } else { 0 };
+        fields.bytes(directories.saturating_mul(16), WHAT)?;
+        for (tag, mut value) in fields.tagged()? {
+            match tag {
+                1 => state.eligible = brokers(&mut value)?,
+                2 => state.last_leader = brokers(&mut value)?.first().copied(),
+                _ => {} // no other field concerns an election
+            }
+        }
+        topic.partitions.insert(index, state);
+        Ok(())
+    }
+
+    /// A field that does not change is absent.
+    fn change_partition(&mut self, fields: &mut Fields<'_>) -> Result<(), String> {
+        let index = fields.int(WHAT)?;
+        let topic = self.topics.get_mut(&fields.take(WHAT)?);
+        let Some(state) = topic.and_then(|topic| topic.partitions.get_mut(&index)) else { return Ok(()) };
+        for (tag, mut value) in fields.tagged()? {
+            match tag {
+                0 => state.in_sync = brokers(&mut value)?,
+                1 => match value.int(WHAT)? {
+                    SAME_LEADER => {}
+                    id => state.leader = leader(id),
+                },
+                2 => state.replicas = brokers(&mut value)?,
+                6 => state.eligible = brokers(&mut value)?,
+                7 => state.last_leader = brokers(&mut value)?.first().copied(),
+                _ => {} // no other field concerns an election
+            }
+        }
+        Ok(())
+    }
+
+    fn change_setting(&mut self, fields: &mut Fields<'_>) -> Result<(), String> {
+        let [kind] = fields.take(WHAT)?;
+        let resource = text(fields)?;
+        if text(fields)? != UNCLEAN_ELECTION {
+            return Ok(());
+        }
+        let value = text(fields)?;
+        let is_on = value.trim().eq_ignore_ascii_case("true");
+        match kind {
+            OF_TOPIC if value.is_empty() => drop(self.unclean_topics.remove(&resource)),
+            OF_TOPIC => drop(self.unclean_topics.insert(resource, is_on)),
+            _ if is_on => drop(self.unclean_nodes.insert(resource)),
+            _ => drop(self.unclean_nodes.remove(&resource)),
+        }
+        Ok(())
+    }
+
+    /// In a snapshot, the registration also says whether the broker is fenced.
+    fn register_broker(&mut self, fields: &mut Fields<'_>, version: u32) -> Result<(), String> {
+        let broker = broker(fields)?;
+        // Whether it migrates from ZooKeeper; its incarnation and its epoch.
+        fields.bytes(u32::from(version >= 2) + 16 + 8, WHAT)?;
+        // The endpoints have two texts, the features one. Each has two short numbers too.
+        for texts in [2, 1] {
+            for _ in 0..fields.compact(WHAT)? {
+                (0..texts).try_for_each(|_| fields.compact_text(WHAT).map(drop))?;
+                fields.int(WHAT)?;
+                fields.tags()?;
+            }
+        }
+        let _rack = fields.compact_text(WHAT)?;
+        let [is_fenced] = fields.take(WHAT)?;
+        self.set_fenced(broker, is_fenced != 0);
+        Ok(())
+    }
+
+    fn change_registration(&mut self, fields: &mut Fields<'_>) -> Result<(), String> {
+        let broker = broker(fields)?;
+        let _epoch = fields.long(WHAT)?;
+        for (_, mut value) in fields.tagged()?.into_iter().filter(|(tag, _)| *tag == 0) {
+            // `BrokerRegistrationFencingChange`: 1 fences, -1 unfences.
+            match value.take(WHAT).map(i8::from_be_bytes)? {
+                0 => {}
+                change => self.set_fenced(broker, change > 0),
+            }
+        }
+        Ok(())
+    }
+
+    fn set_fenced(&mut self, broker: BrokerId, is_fenced: bool) {
+        if is_fenced {
+            self.unfenced.remove(&broker);
+        } else {
+            self.unfenced.insert(broker);
+        }
+    }
+}
+
+fn text(fields: &mut Fields<'_>) -> Result<String, String> {
+    fields.compact_text(WHAT).map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+}
+
+fn broker(fields: &mut Fields<'_>) -> Result<BrokerId, String> {
+    fields.int(WHAT).map(BrokerId)
+}
+
+fn brokers(fields: &mut Fields<'_>) -> Result<Vec<BrokerId>, String> {
+    (0..fields.compact(WHAT)?).map(|_| broker(fields)).collect()
+}
+
+fn leader(id: i32) -> Option<BrokerId> {
+    (id >= 0).then_some(BrokerId(id))
+}

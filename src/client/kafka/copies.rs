@@ -1,0 +1,119 @@
+//! The requests that look into one broker's copy of a partition. All but the last also work while it has no leader.
+//!
+//! Effects: sends requests to a broker. Only for short-lived processes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use kafka_protocol::messages::{self as api, ApiKey};
+
+use crate::model::PartitionId;
+
+use super::broker::{Api, BrokerClient, KafkaError};
+use super::requests::{CONSUMER, EARLIEST, LATEST, LIST_OFFSETS, topic_name};
+
+/// Version 10 can have records in zstd. From 11 on, the broker would look for a preferred replica to read from.
+const FETCH: Api = (ApiKey::Fetch, 10, 10);
+const EPOCH_ENDS: Api = (ApiKey::OffsetForLeaderEpoch, 3, 3);
+/// With this replica id any replica answers ListOffsets, with the end of its log (`DEBUGGING_REPLICA_ID`).
+const ANY_REPLICA: i32 = -2;
+/// With this one any replica answers Fetch, up to the end of its log. A broker uses it to copy a log between its disks
+/// (`FUTURE_LOCAL_REPLICA_ID`; `ReplicaManager.fetchMessages` in 2.6, `FetchParams` in 3.3 to 4.4).
+const OWN_COPY: i32 = -3;
+
+impl BrokerClient {
+    /// The offset after the last record of each of this broker's replicas.
+    pub(crate) async fn log_ends(
+        &mut self,
+        partitions: &[PartitionId],
+        limit: Duration,
+    ) -> Result<BTreeMap<PartitionId, Result<i64, KafkaError>>, KafkaError> {
+        self.own_offsets(partitions, LATEST, limit).await
+    }
+
+    /// The first offset of this broker's replica.
+    pub(crate) async fn log_start(&mut self, partition: &PartitionId, limit: Duration) -> Result<i64, KafkaError> {
+        let mut offsets = self.own_offsets(std::slice::from_ref(partition), EARLIEST, limit).await?;
+        offsets.remove(partition).ok_or_else(|| self.missing(LIST_OFFSETS, &partition.0))?
+    }
+
+    async fn own_offsets(
+        &mut self,
+        partitions: &[PartitionId],
+        time: i64,
+        limit: Duration,
+    ) -> Result<BTreeMap<PartitionId, Result<i64, KafkaError>>, KafkaError> {
+        let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for (topic, index) in partitions {
+            let wanted = ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(time);
+            topics.entry(topic).or_default().push(wanted);
+        }
+        let topic = |(name, list)| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(list);
+        let request = api::ListOffsetsRequest::default()
+            .with_replica_id(ANY_REPLICA.into())
+            .with_topics(topics.into_iter().map(topic).collect());
+        let answer: api::ListOffsetsResponse = self.call(LIST_OFFSETS, limit, &request).await?;
+        let mut ends = BTreeMap::new();
+        for topic in &answer.topics {
+            for result in &topic.partitions {
+                let end = self.check_code(LIST_OFFSETS, result.error_code, None).map(|()| result.offset);
+                ends.insert((topic.name.as_str().to_owned(), result.partition_index), end);
+            }
+        }
+        Ok(ends)
+    }
+
+    /// The batches of this broker's replica from the one with `offset` on, as they are on its disk. The first one is
+    /// whole, even if it has more than `bytes`; the last one may be cut.
+    pub(crate) async fn read_replica(
+        &mut self,
+        (topic, index): &PartitionId,
+        offset: i64,
+        bytes: i32,
+        limit: Duration,
+    ) -> Result<Bytes, KafkaError> {
+        let wanted = FetchPartition::default().with_partition(*index).with_fetch_offset(offset);
+        let wanted = vec![wanted.with_partition_max_bytes(bytes)];
+        let request = api::FetchRequest::default()
+            .with_replica_id(OWN_COPY.into())
+            .with_max_bytes(bytes)
+            .with_topics(vec![FetchTopic::default().with_topic(topic_name(topic)).with_partitions(wanted)]);
+        let answer: api::FetchResponse = self.call(FETCH, limit, &request).await?;
+        self.check_code(FETCH, answer.error_code, None)?;
+        let result = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let result = result.ok_or_else(|| self.missing(FETCH, topic))?;
+        self.check_code(FETCH, result.error_code, None)?;
+        Ok(result.records.unwrap_or_default())
+    }
+
+    /// For partitions that this broker leads, each with an epoch: its latest epoch up to that one, and the offset at
+    /// which that ends. A partition with an error, or without such an epoch, is left out.
+    pub(crate) async fn epoch_ends(
+        &mut self,
+        partitions: &[(PartitionId, i32)],
+        limit: Duration,
+    ) -> Result<BTreeMap<PartitionId, (i32, i64)>, KafkaError> {
+        let mut topics: BTreeMap<&str, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
+        for ((topic, index), epoch) in partitions {
+            let wanted = OffsetForLeaderPartition::default().with_partition(*index).with_leader_epoch(*epoch);
+            topics.entry(topic).or_default().push(wanted);
+        }
+        let topic = |(name, list)| OffsetForLeaderTopic::default().with_topic(topic_name(name)).with_partitions(list);
+        let request = api::OffsetForLeaderEpochRequest::default()
+            .with_replica_id(CONSUMER.into())
+            .with_topics(topics.into_iter().map(topic).collect());
+        let answer: api::OffsetForLeaderEpochResponse = self.call(EPOCH_ENDS, limit, &request).await?;
+        let mut ends = BTreeMap::new();
+        for topic in &answer.topics {
+            for result in topic.partitions.iter().filter(|it| it.error_code == 0 && it.end_offset >= 0) {
+                let partition = (topic.topic.as_str().to_owned(), result.partition);
+                ends.insert(partition, (result.leader_epoch, result.end_offset));
+            }
+        }
+        Ok(ends)
+    }
+}

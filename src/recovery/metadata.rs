@@ -1,0 +1,201 @@
+//! Reads the KRaft metadata: a node's own copy from its disk, and the quorum's from the active controller.
+//!
+//! Effects: reads files; sends requests to the controllers. Only for short-lived processes.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::records::RecordBatchDecoder;
+
+use crate::client::kafka::broker::{KafkaError, KafkaErrorKind};
+use crate::client::kafka::metadata_log::{Fetched, MetadataLog};
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::model::{BrokerId, QuorumAnswer};
+
+use super::copies::BatchHeader;
+use super::metadata_copy::{Afterlife, MetadataCopy};
+use super::segments;
+use super::start::ClusterView;
+
+/// A controller that runs replies within milliseconds. A start waits this long for one whose machine is down.
+const LEADER_LIMIT: Duration = Duration::from_secs(1);
+
+/// The copy in `directory`; `None` if there is none. It ends at the first damaged batch, as it will after Kafka's
+/// recovery. Blocks.
+pub(super) fn read_copy(directory: &Path) -> io::Result<Option<MetadataCopy>> {
+    let names = match fs::read_dir(directory) {
+        Ok(entries) => entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let end_of = |name: &str| name.strip_suffix(".checkpoint")?.split('-').next()?.parse::<i64>().ok();
+    let mut copy = match names.filter_map(|name| Some((end_of(&name)?, name))).max() {
+        Some((end, name)) => from_snapshot(end, fs::read(directory.join(name))?.into()).map_err(io::Error::other)?,
+        None => MetadataCopy::default(),
+    };
+    segments::read_from(directory, copy.end() - 1, |header, bytes| match values(bytes.into()) {
+        Ok(values) => copy.append(header, values.iter().map(Bytes::as_ref)).map(|()| true).map_err(io::Error::other),
+        Err(_) => Ok(false),
+    })?;
+    Ok(Some(copy).filter(|copy| copy.end() > 0))
+}
+
+fn from_snapshot(end: i64, bytes: Bytes) -> Result<MetadataCopy, String> {
+    let mut copy = MetadataCopy::from_snapshot(end);
+    for (_, batch) in batches(bytes) {
+        for value in values(batch)? {
+            copy.image.apply(&value)?;
+        }
+    }
+    Ok(copy)
+}
+
+/// The whole batches at the beginning of `bytes`.
+pub(super) fn batches(mut bytes: Bytes) -> impl Iterator<Item = (BatchHeader, Bytes)> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(&bytes).filter(|header| header.bytes as usize <= bytes.len())?;
+        Some((header, bytes.split_to(header.bytes as usize)))
+    })
+}
+
+fn values(mut batch: Bytes) -> Result<Vec<Bytes>, String> {
+    let set =
+        RecordBatchDecoder::decode(&mut batch).map_err(|error| format!("the metadata log is damaged: {error}"))?;
+    Ok(set.records.into_iter().filter(|record| !record.control).filter_map(|record| record.value).collect())
+}
+
+/// The metadata log of the quorum. Each error is what the start must assume instead.
+pub(super) struct Quorum {
+    log: MetadataLog,
+    deadline: Deadline,
+}
+
+/// Whether the quorum has a batch of another copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Has,
+    Lacks,
+    /// The quorum has deleted that part of its log.
+    Unknown,
+}
+
+/// What the quorum's log says about a broker's copy of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Age {
+    Current,
+    /// The broker has run for long after the end of the copy.
+    Outlived,
+    /// The quorum has deleted the part that would tell. That takes days.
+    Unknown,
+}
+
+impl Quorum {
+    pub(super) async fn find(config: &Config, deadline: Deadline) -> Result<Quorum, ClusterView> {
+        let controllers = Controller::all(config);
+        // The first handshake also decrypts the key stores.
+        let limit = if config.controller.listener.has_tls() { LEADER_LIMIT * 2 } else { LEADER_LIMIT };
+        let search = Deadline::after(limit);
+        let leader = quorum::leader(&controllers, limit).await.filter(|(_, seen)| seen.high_watermark >= 0);
+        let found =
+            leader.and_then(|(address, seen)| Some((controllers.iter().find(|it| it.address == address)?, seen)));
+        let Some((controller, seen)) = found else {
+            // A denial arrives at once, so a silent machine need not be awaited again.
+            let outcomes = quorum::probe_all(&controllers, search.left().max(LEADER_LIMIT / 4)).await;
+            let denial = outcomes.iter().find_map(|(_, outcome)| match outcome {
+                ControllerOutcome::NoAccess(error) => Some(error.clone()),
+                _ => None, // any other controller may still elect a leader that kafka-node can ask
+            });
+            return Err(match denial {
+                Some(error) => ClusterView::Unreadable { error, is_denied: true },
+                None if config.this_node().is_combined() => ClusterView::NoQuorum,
+                // The supervisor has seen a quorum, or cannot tell.
+                None if quorum::answers(&outcomes).contains(&QuorumAnswer::NotServing) => ClusterView::Leaderless,
+                None => invalid("no controller responds".to_owned()),
+            });
+        };
+        let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
+        Ok(Quorum { log: MetadataLog { client: controller.client(), cluster_id, epoch: seen.epoch }, deadline })
+    }
+
+    pub(super) async fn has(&mut self, header: BatchHeader) -> Result<Presence, ClusterView> {
+        Ok(match self.fetch(header.first_offset).await? {
+            Fetched::Batches { bytes, .. } if BatchHeader::parse(&bytes) == Some(header) => Presence::Has,
+            Fetched::Batches { .. } | Fetched::Beyond => Presence::Lacks,
+            Fetched::Snapshot(_) => Presence::Unknown,
+        })
+    }
+
+    /// What the quorum has committed, and the age of the `own` copy of `broker`. If the quorum has all of that copy, only
+    /// the rest is read. That may be much, so it has `limit` once the controller has replied.
+    pub(super) async fn read(
+        &mut self,
+        own: Option<MetadataCopy>,
+        broker: BrokerId,
+        limit: Duration,
+    ) -> Result<(MetadataCopy, Age), ClusterView> {
+        let mut copy = MetadataCopy::default();
+        let (mut afterlife, mut age) = (None, Age::Current);
+        if let Some((last, own)) = own.and_then(|own| Some((own.last()?, own))) {
+            match self.fetch(last.first_offset).await? {
+                Fetched::Batches { bytes, committed } => {
+                    if BatchHeader::parse(&bytes) == Some(last) && last.end.offset <= committed {
+                        (copy, afterlife) = (own, Some(Afterlife::after(last, broker)));
+                    }
+                }
+                Fetched::Snapshot(_) => (afterlife, age) = (Some(Afterlife::after(last, broker)), Age::Unknown),
+                Fetched::Beyond => {}
+            }
+            self.deadline = Deadline::after(limit);
+        }
+        loop {
+            let (bytes, committed) = match self.fetch(copy.end()).await? {
+                Fetched::Batches { bytes, committed } => (bytes, committed),
+                Fetched::Snapshot(id) if id.end_offset > copy.end() => {
+                    let content = self.log.snapshot(&id, self.deadline.left()).await.map_err(unreadable)?;
+                    copy = from_snapshot(id.end_offset, content).map_err(invalid)?;
+                    continue;
+                }
+                Fetched::Snapshot(_) | Fetched::Beyond => return Err(invalid("the metadata log has a gap".to_owned())),
+            };
+            for (header, batch) in batches(bytes).take_while(|(header, _)| header.end.offset <= committed) {
+                copy.append(header, values(batch).map_err(invalid)?.iter().map(Bytes::as_ref)).map_err(invalid)?;
+                afterlife.iter_mut().for_each(|afterlife| afterlife.note(header, &copy.image));
+            }
+            if copy.end() >= committed {
+                let is_outlived = afterlife.is_some_and(|afterlife| afterlife.is_too_long());
+                return Ok((copy, if is_outlived { Age::Outlived } else { age }));
+            }
+        }
+    }
+
+    async fn fetch(&mut self, offset: i64) -> Result<Fetched, ClusterView> {
+        self.log.fetch(offset, self.deadline.left()).await.map_err(unreadable)
+    }
+}
+
+/// Makes the other controllers forget this node's as their leader: see [`MetadataLog::forget_leader`]. If that fails, the
+/// controller starts as plain Kafka would.
+pub(super) async fn resign(config: &Config) {
+    let own = config.this_node().controller;
+    for other in Controller::all(config).iter().filter(|controller| controller.id != own) {
+        let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
+        let mut log = MetadataLog { client: other.client(), cluster_id, epoch: 0 };
+        let _ = log.forget_leader(own, LEADER_LIMIT * 3).await;
+    }
+}
+
+fn unreadable(error: KafkaError) -> ClusterView {
+    let is_denied = error.is_refusal() || matches!(error.kind, KafkaErrorKind::Version(_));
+    ClusterView::Unreadable { error: error.to_string(), is_denied }
+}
+
+fn invalid(error: String) -> ClusterView {
+    ClusterView::Unreadable { error, is_denied: false }
+}

@@ -1,0 +1,69 @@
+//! Asks the nodes with a broker whether a quorum that is about to form would lack something that they have.
+//! `cluster::watch::empty_member` calls it, and `members` decides.
+//!
+//! Effects: through `survey`, reads this node's disks and asks the other nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+use crate::model::{BrokerId, NodeName, Role};
+use crate::plan::Plan;
+
+use super::copies::Holdings;
+use super::members::{Witness, seed};
+use super::peers::{self, Peer};
+use super::survey::{Inquire, Inquiry, Report, Site};
+
+const PEER_LIMIT: Duration = Duration::from_secs(2);
+
+/// What one node has shown.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Testimony {
+    pub(super) node: NodeName,
+    pub(super) holdings: Holdings,
+}
+
+/// The nodes whose brokers have more than a quorum of the members `with_data` would. The brokers in `new` are known to
+/// have nothing. A node that cannot be asked proves nothing. Blocks.
+pub(crate) fn contradicting(
+    plan: &Plan,
+    with_data: &[NodeName],
+    new: Vec<BrokerId>,
+    inquire: Inquire,
+) -> Vec<NodeName> {
+    let config = &plan.config;
+    let site = Site::of(plan, &[], Vec::new());
+    let inquiry = Inquiry::Witnesses { site, new, asks_running: with_data.is_empty() };
+    let Ok(Report::Witnesses(all)) = inquire(config, inquiry) else { return Vec::new() };
+    let log_end = |member: &NodeName| all.iter().find(|it| it.node == *member)?.holdings.controller;
+    let Some(seed) = seed(&with_data.iter().map(log_end).collect::<Vec<_>>()) else { return Vec::new() };
+    let contradicts = |Testimony { holdings, .. }: &Testimony| {
+        Witness { has_partitions: holdings.has_partitions, committed: holdings.committed }.contradicts(seed)
+    };
+    all.into_iter().filter(contradicts).map(|testimony| testimony.node).collect()
+}
+
+/// The testimony of each other node that responds.
+pub(super) async fn ask_others(config: &Config, new: &[BrokerId], asks_running: bool) -> Vec<Testimony> {
+    let this = config.this_node();
+    let others = || config.nodes_with(Role::Kafka).filter(|node| node.name != this.name && !new.contains(&node.broker));
+    let mut peers = peers::ask(config, &others().map(|node| node.broker).collect::<BTreeSet<_>>(), PEER_LIMIT).await;
+    let mut all = Vec::new();
+    for node in others() {
+        let holdings = match peers.remove(&node.broker) {
+            Some(Peer::Waiting(holdings)) => holdings,
+            // A broker keeps running without a quorum, with the metadata that it had.
+            Some(Peer::Running(mut client)) if asks_running => {
+                let Ok(cluster) = client.metadata(None, PEER_LIMIT * 2).await else { continue };
+                let is_ours = config.cluster_id().is_none_or(|id| cluster.id.as_deref() == Some(id));
+                Holdings { has_partitions: is_ours && !cluster.topics.is_empty(), ..Holdings::default() }
+            }
+            Some(Peer::Running(_) | Peer::Closed(_) | Peer::Silent(_)) | None => continue,
+        };
+        all.push(Testimony { node: node.name.clone(), holdings });
+    }
+    all
+}

@@ -1,0 +1,158 @@
+//! Answers [`Probe::Preflight`](crate::supervisor::Probe): first the machine, then whether the start could lose data of
+//! the cluster. `probes` runs it on a thread.
+//!
+//! Effects: through `checks::preflight`, `recovery::guard` and `cluster::watch`, reads the machine and asks the cluster.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::checks::{self, Finding, preflight};
+use crate::cluster::watch::empty_member::{Admission, EmptyMember, Format};
+use crate::cluster::watch::removed_directories;
+use crate::jvm::started;
+use crate::logs::entries::Journal;
+use crate::membership::used;
+use crate::membership::voters::directory;
+use crate::model::{PreflightOutcome, Priority, Role, WaitReason};
+use crate::plan::Plan;
+use crate::recovery::guard::{Permit, StartGuard, Verdict};
+use crate::recovery::survey::Site;
+use crate::supervisor::Event;
+
+use super::child::{ask_in_child, inquire_in_child};
+
+/// One check.
+pub(super) struct Preflight {
+    pub role: Role,
+    pub plan: Arc<Plan>,
+    /// The plan to which the JVM could go back.
+    pub former: Option<Arc<Plan>>,
+    pub awaits_quorum: bool,
+    /// The combined JVM runs, but only its controller.
+    pub only_votes: bool,
+}
+
+/// What is kept between the checks of one JVM.
+#[derive(Default)]
+pub(super) struct Guards {
+    member: EmptyMember,
+    pub broker: StartGuard,
+}
+
+/// What the machine shows.
+struct Machine {
+    findings: Vec<Finding>,
+    /// The log directories that the broker will do without.
+    failed: Vec<PathBuf>,
+}
+
+impl Preflight {
+    /// Blocks.
+    pub(super) fn answer(&self, guards: &mut Guards, journal: &Journal) -> Event {
+        let role = self.role;
+        let last = if role == Role::Kafka { started::last_log_dirs(&self.plan.config) } else { Vec::new() };
+        let own_ports = [guards.member.port(), guards.broker.port()];
+        let kept = removed_directories::with_kept(&self.plan, &last);
+        let plan = kept.as_ref().unwrap_or(&self.plan);
+        let Machine { findings, failed } = of_machine(plan, role, own_ports);
+        let site = Site::of(plan, &failed, used::directories(&plan.config.paths.state_dir, &last));
+        // The JVM has the controller's port itself. The machine counts again before its next start.
+        if self.only_votes {
+            return Event::Preflight { role, outcome: self.of_held_broker(plan, &site, &mut guards.broker) };
+        }
+        let PreflightOutcome::Blocked(mut reasons) = checks::outcome(&findings) else {
+            let outcome = self.of_cluster(plan, &site, &last, guards, journal);
+            if outcome == PreflightOutcome::Passed {
+                log_warnings(journal, &findings);
+            }
+            return Event::Preflight { role, outcome };
+        };
+        // The other nodes must not count on one that cannot start.
+        guards.member = EmptyMember::default();
+        guards.broker.withdraw();
+        let passes = |plan: &Arc<Plan>| {
+            let kept = removed_directories::with_kept(plan, &last);
+            let machine = of_machine(kept.as_ref().unwrap_or(plan), role, own_ports);
+            checks::outcome(&machine.findings) == PreflightOutcome::Passed
+        };
+        // A late secret says nothing about the settings.
+        let is_late = checks::unread_secret(&self.plan, role).is_some();
+        // A slow disk or name server may have answered by the second look.
+        if !is_late && self.former.as_ref().is_some_and(passes) && !passes(&self.plan) {
+            return Event::BlockedBySettings { role, reasons };
+        }
+        let remarks = kept.iter().flat_map(|kept| removed_directories::remarks(&self.plan, kept));
+        reasons.extend(remarks.map(|text| WaitReason::Finding { text }));
+        Event::Preflight { role, outcome: PreflightOutcome::Blocked(reasons) }
+    }
+
+    /// Checks whether the start could lose data of the cluster. `last` are the broker's last directories.
+    fn of_cluster(
+        &self,
+        plan: &Plan,
+        site: &Site,
+        last: &[PathBuf],
+        guards: &mut Guards,
+        journal: &Journal,
+    ) -> PreflightOutcome {
+        let config = &plan.config;
+        let format = Format { directory: directory::format, first_voters: directory::write_first_voters };
+        if self.role != Role::Kafka {
+            return match guards.member.admit(plan, self.role, &format, inquire_in_child) {
+                Admission::Wait(finding) => checks::outcome(&[finding]),
+                Admission::Start | Admission::NewCluster => PreflightOutcome::Passed,
+            };
+        }
+        // The broker first: once the member may start, the others count on it.
+        if let Some(finding) = removed_directories::finding(config, last.to_vec(), ask_in_child) {
+            return checks::outcome(&[finding]);
+        }
+        let mut verdict = guards.broker.judge(config, site, !self.awaits_quorum, inquire_in_child);
+        if config.this_node().is_combined() && !matches!(verdict, Verdict::Wait(_)) {
+            match guards.member.admit(plan, Role::Controller, &format, inquire_in_child) {
+                Admission::Wait(finding) => verdict = Verdict::Wait(finding),
+                Admission::NewCluster => verdict = Verdict::Go(Permit::default()),
+                Admission::Start => {}
+            }
+        }
+        match verdict {
+            Verdict::Go(permit) => {
+                guards.broker.prepare(config, site, permit, journal);
+                PreflightOutcome::Passed
+            }
+            Verdict::AfterQuorum => PreflightOutcome::AfterQuorum,
+            Verdict::Wait(finding) => checks::outcome(&[finding]),
+            Verdict::OnlyVote(finding) => PreflightOutcome::OnlyVote(finding.wait().into_iter().cloned().collect()),
+        }
+    }
+
+    /// Checks whether the broker may join the controller that runs.
+    fn of_held_broker(&self, plan: &Plan, site: &Site, guard: &mut StartGuard) -> PreflightOutcome {
+        match guard.judge(&plan.config, site, true, inquire_in_child) {
+            Verdict::Go(permit) => {
+                guard.remember(permit);
+                PreflightOutcome::Passed
+            }
+            Verdict::AfterQuorum => PreflightOutcome::AfterQuorum,
+            Verdict::Wait(finding) | Verdict::OnlyVote(finding) => checks::outcome(&[finding]),
+        }
+    }
+}
+
+/// Checks the machine for a start of `role`. This supervisor itself listens on `own_ports`. Blocks.
+fn of_machine(plan: &Plan, role: Role, own_ports: [Option<u16>; 2]) -> Machine {
+    let mut facts = preflight::examine(plan, role);
+    facts.listeners.retain(|listener| !own_ports.contains(&Some(listener.port)));
+    let mut findings = checks::judge(plan, role, &facts);
+    findings.extend(checks::unread_secret(plan, role));
+    checks::name_overrides(&plan.config.paths.runtime_dir, &mut findings);
+    let failed = if role == Role::Kafka { checks::failed_directories(plan, &facts.directories) } else { Vec::new() };
+    Machine { findings, failed: failed.into_iter().map(|(path, _)| path).collect() }
+}
+
+/// Logs the findings in spite of which a service starts. A disk that is only filling up is a matter for the metrics.
+fn log_warnings(journal: &Journal, findings: &[Finding]) {
+    for Finding { code, text, remedy, .. } in findings.iter().filter(|finding| finding.code != "disk-low") {
+        journal.say(Priority::Warning, format!("{code}: {text}; help: {remedy}"));
+    }
+}
