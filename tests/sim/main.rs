@@ -53,6 +53,7 @@
 //! # What is not simulated
 //! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
+//! - No disk has records; `disks.rs` has a world in which disks are emptied and restored.
 //! - The quorum is static; `voters.rs` has a small world with a dynamic one.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
@@ -72,6 +73,7 @@
 mod apply;
 mod clock;
 mod combined;
+mod disks;
 mod driver;
 mod ensemble;
 mod health;

@@ -6,6 +6,7 @@
 mod apply;
 mod cluster;
 mod combined;
+mod disks;
 mod voters;
 
 use kafka_node_core::model::{
@@ -16,6 +17,7 @@ use kafka_node_core::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, po
 pub use self::apply::*;
 pub use self::cluster::*;
 pub use self::combined::*;
+pub use self::disks::*;
 pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::{Mask, Owner};

@@ -1,0 +1,101 @@
+//! Pairs of faults in a cluster whose model knows what each disk holds.
+//!
+//! The real supervisors and the real decisions of `recovery` run against models of the disks (`machine`), the quorum,
+//! the brokers and their `records`. `guard` feeds the decisions as the effects do. `invariants/disks.rs` has the
+//! sentences that must hold, and `reach` their exceptions. `KAFKA_NODE_SIM_DISKS=n` sets the number of schedules, and
+//! `KAFKA_NODE_SIM_DISKS_SEED=n` prints the events of one.
+//!
+//! Not simulated: network partitions, metadata that cannot be read for long, changes that a broker has copied before
+//! they were committed, reassignments, retention, and a disk that changes while its node runs.
+
+#[path = "disks/brokers.rs"]
+mod brokers;
+#[path = "disks/flaws.rs"]
+mod flaws;
+#[path = "disks/guard.rs"]
+mod guard;
+#[path = "disks/machine.rs"]
+mod machine;
+#[path = "disks/metadata.rs"]
+mod metadata;
+#[path = "disks/operator.rs"]
+mod operator;
+#[path = "disks/quorum.rs"]
+mod quorum;
+#[path = "disks/reach.rs"]
+mod reach;
+#[path = "disks/records.rs"]
+mod records;
+#[path = "disks/schedule.rs"]
+mod schedule;
+#[path = "disks/stories.rs"]
+mod stories;
+#[path = "disks/supervisors.rs"]
+mod supervisors;
+#[path = "disks/voter_only.rs"]
+mod voter_only;
+#[path = "disks/world.rs"]
+mod world;
+
+use std::collections::BTreeMap;
+
+use crate::invariants::Broken;
+use crate::{from_environment, scaled};
+
+use self::guard::REAL;
+use self::schedule::Schedule;
+use self::world::World;
+
+#[test]
+fn schedules() {
+    if let Some(seed) = from_environment("KAFKA_NODE_SIM_DISKS_SEED") {
+        let schedule = Schedule::new(seed);
+        println!("{:?}", schedule.cluster);
+        let mut world = World::new(schedule, seed, REAL);
+        world.is_traced = true;
+        println!("{:?}, {:?}", world.run().unwrap(), world.counts);
+        return;
+    }
+    let number = from_environment("KAFKA_NODE_SIM_DISKS").unwrap_or(scaled(1400));
+    let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
+    let mut seen = BTreeMap::<String, Vec<u64>>::new();
+    let mut failure = None;
+    for seed in first..first + number {
+        let mut world = World::new(Schedule::new(seed), seed, REAL);
+        let ending = match world.run() {
+            Ok(ending) => format!("{ending:?}"),
+            Err(broken) => {
+                let invariant = broken.invariant;
+                failure.get_or_insert((seed, broken));
+                format!("BROKEN {invariant}")
+            }
+        };
+        for what in world.counts.named().into_iter().chain([ending]) {
+            seen.entry(what).or_default().push(seed);
+        }
+    }
+    println!("sim: {number} schedules with damaged disks");
+    for (what, seeds) in &seen {
+        println!("{:>6} {what}, such as {:?}", seeds.len(), &seeds[..seeds.len().min(8)]);
+    }
+    if let Some((seed, Broken { invariant, seen })) = failure {
+        panic!(
+            "seed {seed} broke `{invariant}`\n{seen}\n\
+             replay: KAFKA_NODE_SIM_DISKS_SEED={seed} cargo test --test sim disks::schedules -- --nocapture"
+        );
+    }
+    let count = |what: &str| seen.get(what).map_or(0, Vec::len) as u64;
+    assert!(count("Healthy") * 4 >= number * 3, "an exception of `reach` covers too many schedules");
+    assert!(count("held a broker") * 10 >= number, "the guard hardly ever holds back a broker");
+}
+
+#[test]
+fn the_same_seed_has_the_same_result() {
+    let run = |seed| {
+        let mut world = World::new(Schedule::new(seed), seed, REAL);
+        (world.run(), world.now, world.counts)
+    };
+    for seed in 0..3 {
+        assert_eq!(run(seed), run(seed), "seed {seed}");
+    }
+}

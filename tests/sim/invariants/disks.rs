@@ -1,0 +1,58 @@
+//! The invariants about what the disks hold. `disks/reach.rs` names their exceptions.
+
+use kafka_node_core::model::{BrokerId, RunId};
+use kafka_node_core::recovery::copies::{LogEnd, PartitionState};
+use kafka_node_core::recovery::election::Leaderless;
+use kafka_node_core::recovery::start::Danger;
+use kafka_node_core::supervisor::{Action, Probe};
+
+use super::{Verdict, require};
+
+/// Applies while the quorum has its metadata. `follower` truncates `destroyed` records that no other disk has, since
+/// the node `lacked_by` has led without them.
+pub fn the_last_copy_of_an_acknowledged_record_is_never_destroyed(
+    partition: usize,
+    follower: usize,
+    destroyed: usize,
+    lacked_by: Option<usize>,
+) -> Verdict {
+    let Some(leader) = lacked_by else { return Ok(()) };
+    Err(format!("node{} truncates {destroyed} records of t-{partition}, which node{} lacked", follower + 1, leader + 1))
+}
+
+pub fn no_quorum_forms_with_less_than_a_node_can_show(passed_over: &[String]) -> Verdict {
+    require(passed_over.is_empty(), || format!("the leader has less than {}", passed_over.join(", and ")))
+}
+
+/// `dropped`: a committed change that the broker truncates, although its check saw a quorum without it.
+pub fn a_broker_keeps_its_newer_copy_of_the_metadata(node: usize, dropped: Option<LogEnd>) -> Verdict {
+    require(dropped.is_none(), || format!("node{} drops {dropped:?}", node + 1))
+}
+
+pub fn no_broker_is_held_unless_a_disk_has_lost_data(node: usize, has_lost: bool, danger: &Danger) -> Verdict {
+    require(has_lost, || format!("node{} is held: {danger:?}", node + 1))
+}
+
+/// `is_healthy`: no fault has hit another node, and the controller has noticed that this broker is down.
+pub fn a_new_disk_in_a_healthy_cluster_is_not_held(node: usize, is_healthy: bool, danger: &Danger) -> Verdict {
+    require(!is_healthy, || format!("node{} is held: {danger:?}", node + 1))
+}
+
+pub fn the_broker_of_a_voter_only_run_is_never_probed_or_ready(voter: Option<RunId>, action: &Action) -> Verdict {
+    let needs_broker = matches!(action, Action::Ready | Action::Probe(Probe::Broker { .. } | Probe::InSync { .. }));
+    require(voter.is_none() || !needs_broker, || format!("{action:?} in {voter:?}"))
+}
+
+pub fn recover_elects_its_choice_and_restores_the_order(
+    before: &Leaderless,
+    winner: BrokerId,
+    after: &PartitionState,
+) -> Verdict {
+    let has_order = before.replicas.iter().map(|(broker, _)| broker).eq(&after.replicas);
+    require(after.leader == Some(winner) && has_order, || format!("{before:?} became {after:?}, not led by {winner}"))
+}
+
+/// `unhealthy`: the state of each node and partition, unless all nodes are ready and all their replicas in sync.
+pub fn every_broker_on_a_living_machine_serves_in_the_end(unhealthy: &[String]) -> Verdict {
+    require(unhealthy.is_empty(), || unhealthy.join("\n"))
+}
