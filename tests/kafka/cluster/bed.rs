@@ -143,6 +143,13 @@ impl Bed {
         }
     }
 
+    /// Kills the supervisor of node `n`, and starts the next one, which adopts the JVMs.
+    pub fn restart_supervisor(&mut self, n: usize) {
+        signal(self.supervisor(n), Signal::SIGKILL);
+        self.ended(n, super::STOP);
+        self.start(n);
+    }
+
     /// The pid of the supervisor of node `n`.
     pub fn supervisor(&self, n: usize) -> u32 {
         self.running[n - 1].as_ref().expect("the node was started").id()

@@ -8,6 +8,7 @@ mod ensemble;
 mod entries;
 mod faults;
 mod jobs;
+mod last_copy;
 mod loopback;
 mod losses;
 mod migration;

@@ -1,0 +1,182 @@
+//! Two faults at once, one of which empties a disk: no record that another disk still has may be lost.
+
+mod metadata;
+mod records;
+mod survivors;
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::budget;
+use crate::cluster::bed::{Bed, QUICK, pid_of, waits_for};
+use crate::cluster::claims::say;
+use crate::cluster::{JAVA_11, JAVA_17, START, ready, stop_all_cleanly};
+use crate::server_jvm::provided;
+use records::Topic;
+
+const KAFKA_3: &str = "KAFKA_NODE_TEST_KAFKA_3_HOME";
+const KAFKA_4: &str = "KAFKA_NODE_TEST_KAFKA_4_HOME";
+const HELD: &str = "replicas-lost";
+/// All that a new machine lacks. The bed has the data of a separate controller in `zookeeper`.
+const MACHINE: [&str; 4] = ["kafka-a", "kafka-b", "zookeeper", "state"];
+
+/// Nodes with KRaft, the release that the variable `home` names, and these lines in `[controller]`.
+fn kraft_bed(net: &str, nodes: usize, home: &str, controller: &str) -> Bed {
+    let bed = Bed::new(net, nodes, JAVA_17, "");
+    let controller = controller.replace("ROOT", &bed.config().with_file_name("{node}").display().to_string());
+    let home = provided(home);
+    let text = format!(
+        "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = '{home}'\nheap = '384m'\n[controller]\n{controller}"
+    );
+    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+    fs::write(bed.config().with_file_name("conf.d/kraft.toml"), text).expect("the drop-in");
+    bed
+}
+
+fn separate_controller() -> String {
+    format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}")
+}
+
+/// Gives the nodes from the second on only a broker.
+fn with_one_member(bed: Bed) -> Bed {
+    let mut text = fs::read_to_string(bed.config()).expect("the configuration");
+    for n in bed.nodes().skip(1) {
+        text = text.replace(&format!("id = {n}\n"), &format!("id = {n}\nroles = ['kafka']\n"));
+    }
+    fs::write(bed.config(), text).expect("written");
+    bed
+}
+
+fn empty(bed: &Bed, n: usize, directories: &[&str]) {
+    for directory in directories.iter().map(|name| bed.node_dir(n).join(name)) {
+        fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("an empty directory");
+    }
+}
+
+/// Keeps the broker of node `n` from starting, as a long recovery of its logs would.
+fn delay_broker(bed: &Bed, n: usize, is_delayed: bool) {
+    for obstacle in ["kafka-a", "kafka-b"].map(|name| bed.node_dir(n).join(name).join("no partition")) {
+        let done = if is_delayed { fs::create_dir(obstacle) } else { fs::remove_dir(obstacle) };
+        done.expect("a directory at which Kafka would exit");
+    }
+}
+
+fn why(status: &Value) -> String {
+    status["waiting_for"].to_string()
+}
+
+/// Does what `why` says until all nodes are ready. Which broker the controllers leave in sync is a matter of timing.
+fn follow_advice(bed: &Bed) {
+    let needs_recover = |n: &usize| why(&bed.status(*n)).contains("kafka-node recover");
+    for n in bed.nodes().rev() {
+        bed.until(n, "ready", START * 2, |status| {
+            // It elects nothing while a fuller replica may be on a broker that is still starting.
+            bed.nodes().find(needs_recover).map(|n| say(bed, n, &["recover", "--yes"]));
+            ready(status)
+        });
+    }
+}
+
+/// Starts three nodes, and writes 600 records with three replicas, of which two must be in sync.
+fn filled(bed: &mut Bed, net: &'static str) -> Topic {
+    bed.start_all();
+    let orders = Topic::create(net, "orders", 3, 3, &[("min.insync.replicas", "2")]);
+    orders.write(200);
+    orders
+}
+
+/// The power fails, and the `disks` of node 3 with it. That node is up first. Returns its first verdict.
+fn power_cut_with_dead_disks(bed: &mut Bed, orders: &Topic, disks: &[&str]) -> Value {
+    bed.cut_power(None);
+    empty(bed, 3, disks);
+    for n in [1, 2] {
+        delay_broker(bed, n, true);
+    }
+    bed.nodes().rev().for_each(|n| bed.start(n));
+    let first = bed.until(3, "held back or ready", START, |s| why(s).contains("orders-0") || ready(s));
+    for n in [1, 2] {
+        delay_broker(bed, n, false);
+    }
+    follow_advice(bed);
+    orders.assert_replicated(200);
+    first
+}
+
+#[test]
+fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
+    budget::take(4, 200);
+    let net = "127.0.161";
+    let mut bed = with_one_member(Bed::new(net, 3, JAVA_11, ""));
+    let orders = filled(&mut bed, net);
+    let first = power_cut_with_dead_disks(&mut bed, &orders, &["kafka-a", "kafka-b"]);
+    assert!(waits_for(&first, HELD) && why(&first).contains("kafkanode1"), "{first:#}");
+    assert!(!bed.log_text(3).contains("kafka-node recover"), "it starts unaided\n{}", bed.story(3));
+    survivors::the_fullest_one_leads(&mut bed, net);
+    survivors::an_override_counts_once_and_each_loss_is_reported(&mut bed, net);
+}
+
+#[test]
+fn with_a_separate_controller_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
+    budget::take(4, 230);
+    let net = "127.0.162";
+    let mut bed = with_one_member(kraft_bed(net, 3, KAFKA_4, &separate_controller()));
+    let orders = filled(&mut bed, net);
+    // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
+    power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);
+    survivors::the_fullest_one_leads(&mut bed, net);
+}
+
+#[test]
+fn combined_nodes_of_a_static_quorum_lose_nothing_if_one_or_two_machines_are_replaced() {
+    budget::take(4, 200);
+    let net = "127.0.163";
+    let mut bed = kraft_bed(net, 3, KAFKA_4, "combined = true");
+    let orders = filled(&mut bed, net);
+    bed.cut_power(None);
+    empty(&bed, 3, &MACHINE);
+    bed.nodes().rev().for_each(|n| bed.start(n));
+    follow_advice(&bed);
+    orders.assert_replicated(200);
+
+    // The survivor has no quorum without the vote of the first empty node, which it takes for the leader if possible.
+    // It is the last to start, by a moment.
+    let leads = |n: usize| bed.status(n)["services"]["controller"]["role"] == "leader";
+    let order = if leads(1) { [1, 2, 3] } else { [2, 3, 1] };
+    bed.cut_power(None);
+    order[..2].iter().for_each(|n| empty(&bed, *n, &MACHINE));
+    order.into_iter().for_each(|n| bed.start(n));
+    follow_advice(&bed);
+    orders.assert_replicated(200);
+}
+
+#[test]
+fn a_combined_node_of_a_dynamic_quorum_votes_while_its_broker_waits() {
+    budget::take(4, 200);
+    let net = "127.0.164";
+    let mut bed = kraft_bed(net, 3, KAFKA_3, "combined = true\nquorum = 'dynamic'");
+    let orders = filled(&mut bed, net);
+    bed.cut_power(None);
+    empty(&bed, 3, &MACHINE);
+    bed.nodes().rev().for_each(|n| bed.start(n));
+    follow_advice(&bed);
+    orders.assert_replicated(200);
+
+    // Node 2 loses the disk without the metadata log, and node 3 stays down at first.
+    bed.cut_power(None);
+    empty(&bed, 2, &["kafka-b"]);
+    bed.start(2);
+    let voter =
+        bed.until(2, "only voting", START, |s| waits_for(s, HELD) && s["services"]["controller"]["state"] == "up");
+    assert_eq!(pid_of(&voter, "kafka"), None, "{voter:#}");
+    bed.restart_supervisor(2);
+    let adopted = bed.until(2, "held by the next supervisor", START, |s| waits_for(s, HELD));
+    assert_eq!(pid_of(&adopted, "controller"), pid_of(&voter, "controller"), "{adopted:#}");
+    bed.start(1);
+    bed.until(1, "ready with that vote", START, ready);
+    bed.start(3);
+    follow_advice(&bed);
+    orders.assert_replicated(200);
+    assert_eq!(bed.status(2)["services"]["kafka"]["restarts"], 0, "{}", bed.story(2));
+    stop_all_cleanly(&mut bed, &[2]);
+}
