@@ -5,6 +5,7 @@
 //! Each side runs in a child of this task with its own network and mount namespace. So its addresses, host names and
 //! mounts disappear with it, and several benchmarks can run at the same time.
 
+mod dead_disk;
 mod disk;
 mod machines;
 mod nodes;

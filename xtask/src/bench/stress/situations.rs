@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 
+use super::dead_disk::dead_disk;
 use super::machines::{self, ADDRESSES, NAMES};
 use super::nodes::{Layout, MAX_CONNECTIONS};
 use super::restarts::{certificate, dead_name, full_disk, hung_stop, late_secret, member_disk, spinning_stop};
@@ -58,7 +59,9 @@ const STOP: (u64, u64) = (130, 115);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 17] = [
+pub const SITUATIONS: [Situation; 18] = [
+    // It is first because it needs a new cluster: every producer counts from 0, so older records would hide a loss.
+    situation("dead-disk", "a power cut kills one disk, whose broker is up first", BOTH, (180, 120), dead_disk),
     situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
     situation("no-route", "one node has no route to another", BOTH, (15, 10), no_route),
     situation("names", "host names do not resolve", BOTH, (100, 70), names),

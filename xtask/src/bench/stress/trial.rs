@@ -16,9 +16,9 @@ use crate::cluster::wire::quorum::Quorum;
 use crate::cluster::wire::{self, Metadata, requests};
 use crate::cluster::{HEALTHY_LIMIT, STOP_LIMIT};
 use crate::fetch::Fetched;
-use crate::load::records::longest;
+use crate::load::records::{RecordCheck, longest};
 use crate::load::{Load, PARTITIONS, TOPIC, Tools};
-use crate::task::{now, sleep, wait_until};
+use crate::task::{Task, now, sleep, wait_until};
 
 /// The interval between two reads of the metadata, and between two searches for JVMs.
 const METADATA_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,7 +45,10 @@ pub struct Trial<'a, 'n> {
     pub is_final: bool,
     /// The situation itself stops nodes, so lost sessions and exits are no harm.
     pub stops_nodes: bool,
+    task: &'a Task,
     load: Load,
+    /// The situation has killed the producer, so its exit is no error.
+    producer_killed: bool,
     metadata: Metadata,
     leader_changes: u64,
     /// All JVMs that have run since the situation began, and the time of the last search.
@@ -70,7 +73,9 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
         notes: Vec::new(),
         is_final: false,
         stops_nodes: false,
+        task: bench.task,
         load,
+        producer_killed: false,
         metadata,
         leader_changes: 0,
         searched: Instant::now(),
@@ -165,9 +170,22 @@ impl Trial<'_, '_> {
         Ok(())
     }
 
+    /// Kills the producer, so that it repeats no write later. Only a final situation can do without it.
+    pub fn kill_producer(&mut self) {
+        self.load.kill();
+        self.producer_killed = true;
+    }
+
+    /// Reads the topic with a consumer, and compares it with the acknowledged records.
+    pub fn count_records(&mut self) -> Result<RecordCheck> {
+        self.load.count(self.task)
+    }
+
     fn observe(&mut self) -> Result<()> {
         self.nodes.tend()?;
-        self.load.read()?;
+        if !self.producer_killed {
+            self.load.read()?;
+        }
         if self.searched.elapsed() >= JVM_INTERVAL {
             self.jvms.extend(self.nodes.jvms());
             self.searched = Instant::now();
