@@ -40,6 +40,13 @@ pub struct LogDirectories {
     pub used: Vec<PathBuf>,
 }
 
+impl LogDirectories {
+    /// Whether one was taken out of the configuration. It may have been drained, or dead.
+    pub(super) fn is_any_dropped(&self) -> bool {
+        !self.has_failed && self.used.iter().any(|directory| !self.usable.contains(directory))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
     replicas: BTreeMap<PartitionId, Replica>,
@@ -71,9 +78,7 @@ impl Inventory {
         let stamps = stamps::recorded(state_dir);
         let LogDirectories { has_failed, recreates_failed, .. } = *directories;
         let mut inventory = Inventory { has_failed: has_failed && !recreates_failed, ..Inventory::default() };
-        // A directory that was taken out of the configuration may have been drained, or dead.
-        let is_any_dropped = !has_failed && directories.used.iter().any(|it| !directories.usable.contains(it));
-        if is_any_dropped || (has_failed && recreates_failed) {
+        if directories.is_any_dropped() || (has_failed && recreates_failed) {
             inventory.suspect(Suspicion::Blank);
         }
         for directory in &directories.usable {
@@ -121,14 +126,9 @@ impl Inventory {
         self.suspicion = self.suspicion.max(suspicion);
     }
 
-    /// All disks may have returned to an earlier state. Only a fuller replica would prove that.
-    pub(super) fn doubt(&mut self) {
-        self.replicas.values_mut().for_each(|replica| replica.is_older = true);
-    }
-
     /// All disks have returned to an earlier state.
     pub(super) fn mark_older(&mut self) {
-        self.doubt();
+        self.replicas.values_mut().for_each(|replica| replica.is_older = true);
         self.suspect(Suspicion::Proven);
     }
 

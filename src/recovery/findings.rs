@@ -23,7 +23,9 @@ pub(super) fn of(config: &Config, danger: &Danger, cluster: &ClusterView, metada
         Danger::NoQuorum => replicas_lost(
             Weight::Wait,
             "a log directory is new or lacks records, and only a quorum can tell whether the broker may start without them",
-            &format!("start the other nodes; to start anyway, which can erase the other replicas: {anyway}"),
+            &format!(
+                "start the other controllers, or add those that the configuration lacks; to start anyway, which can erase the other replicas: {anyway}"
+            ),
         ),
         Danger::Unreadable(error) => replicas_lost(
             Weight::Wait,

@@ -220,7 +220,7 @@ fn verdict(
     unreadable_for: Duration,
     held_for: Duration,
 ) -> (Verdict, Option<Danger>) {
-    let Known { has_raised_alarm, has_seen_older, has_outlived_copy, has_lost_replicas } = survey.known;
+    let Known { has_raised_alarm, has_seen_older, has_outlived_copy, has_lost_replicas, .. } = survey.known;
     // Once the danger is known, metadata that becomes unreadable must not end the wait.
     let is_proven = has_outlived_copy || (has_lost_replicas && survey.disks != Suspicion::None);
     let facts = StartFacts {

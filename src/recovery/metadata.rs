@@ -86,16 +86,6 @@ pub(super) enum Presence {
     Unknown,
 }
 
-/// What the quorum's log says about a broker's copy of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Age {
-    Current,
-    /// The broker has run for long after the end of the copy.
-    Outlived,
-    /// The quorum has deleted the part that would tell. That takes days.
-    Unknown,
-}
-
 impl Quorum {
     pub(super) async fn find(config: &Config, deadline: Deadline) -> Result<Quorum, ClusterView> {
         let controllers = Controller::all(config);
@@ -121,7 +111,10 @@ impl Quorum {
             });
         };
         let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
-        Ok(Quorum { log: MetadataLog { client: controller.client(), cluster_id, epoch: seen.epoch }, deadline })
+        Ok(Quorum {
+            log: MetadataLog { client: controller.client(), cluster_id, epoch: seen.epoch, snapshot: None },
+            deadline,
+        })
     }
 
     pub(super) async fn has(&mut self, header: BatchHeader) -> Result<Presence, ClusterView> {
@@ -132,16 +125,16 @@ impl Quorum {
         })
     }
 
-    /// What the quorum has committed, and the age of the `own` copy of `broker`. If the quorum has all of that copy, only
-    /// the rest is read. That may be much, so it has `limit` once the controller has replied.
+    /// What the quorum has committed, and whether `broker` has run for long after the end of its `own` copy. If the
+    /// quorum has all of that copy, only the rest is read. That may be much, so it has `limit` after the first reply.
     pub(super) async fn read(
         &mut self,
         own: Option<MetadataCopy>,
         broker: BrokerId,
         limit: Duration,
-    ) -> Result<(MetadataCopy, Age), ClusterView> {
+    ) -> Result<(MetadataCopy, bool), ClusterView> {
         let mut copy = MetadataCopy::default();
-        let (mut afterlife, mut age) = (None, Age::Current);
+        let mut afterlife = None;
         if let Some((last, own)) = own.and_then(|own| Some((own.last()?, own))) {
             match self.fetch(last.first_offset).await? {
                 Fetched::Batches { bytes, committed } => {
@@ -149,7 +142,7 @@ impl Quorum {
                         (copy, afterlife) = (own, Some(Afterlife::after(last, broker)));
                     }
                 }
-                Fetched::Snapshot(_) => (afterlife, age) = (Some(Afterlife::after(last, broker)), Age::Unknown),
+                Fetched::Snapshot(_) => afterlife = Some(Afterlife::after(last, broker)),
                 Fetched::Beyond => {}
             }
             self.deadline = Deadline::after(limit);
@@ -169,8 +162,7 @@ impl Quorum {
                 afterlife.iter_mut().for_each(|afterlife| afterlife.note(header, &copy.image));
             }
             if copy.end() >= committed {
-                let is_outlived = afterlife.is_some_and(|afterlife| afterlife.is_too_long());
-                return Ok((copy, if is_outlived { Age::Outlived } else { age }));
+                return Ok((copy, afterlife.is_some_and(|afterlife| afterlife.is_too_long())));
             }
         }
     }
@@ -186,7 +178,7 @@ pub(super) async fn resign(config: &Config) {
     let own = config.this_node().controller;
     for other in Controller::all(config).iter().filter(|controller| controller.id != own) {
         let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
-        let mut log = MetadataLog { client: other.client(), cluster_id, epoch: 0 };
+        let mut log = MetadataLog { client: other.client(), cluster_id, epoch: 0, snapshot: None };
         let _ = log.forget_leader(own, LEADER_LIMIT * 3).await;
     }
 }

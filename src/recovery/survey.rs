@@ -24,7 +24,7 @@ use super::copies::{BatchHeader, Holdings, LogEnd, PartitionState};
 use super::disks::{Condition, Inventory, LogDirectories};
 use super::image::UNCLEAN_ELECTION;
 use super::kept::{self, Tail};
-use super::metadata::{self, Age, Presence, Quorum};
+use super::metadata::{self, Presence, Quorum};
 use super::metadata_copy::MetadataCopy;
 use super::peers::{self, Peer};
 use super::start::{ClusterView, LostReplica, Suspicion};
@@ -79,6 +79,8 @@ pub struct Known {
     pub(super) has_seen_older: bool,
     /// The broker has run for long after the end of that copy. A JVM that only votes extends the copy.
     pub(super) has_outlived_copy: bool,
+    /// The broker's last run had another log directory. A JVM that only votes replaces the record of that run.
+    pub(super) has_dropped_directory: bool,
     /// The metadata has shown that the blank directory is not new.
     pub(super) has_lost_replicas: bool,
 }
@@ -197,6 +199,10 @@ async fn survey(config: &Config, site: &Site, mut node: NodeData, asks_cluster: 
     if node.known.has_outlived_copy {
         node.inventory.mark_older();
     }
+    node.known.has_dropped_directory |= site.directories.is_any_dropped();
+    if node.known.has_dropped_directory {
+        node.inventory.suspect(Suspicion::Blank);
+    }
     let mut tails = Vec::new();
     // A combined JVM starts without a quorum, so its own copy must show what it lacks.
     if config.this_node().is_combined() {
@@ -265,14 +271,10 @@ async fn from_controllers(
         return Err(ClusterView::Older);
     }
     let broker = config.this_node().broker;
-    let (current, age) = quorum.read(node.copy.take(), broker, THOROUGH_LIMIT).await?;
-    match age {
-        Age::Outlived if site.is_last_copy => {
-            node.known.has_outlived_copy = true;
-            node.inventory.mark_older();
-        }
-        Age::Unknown if site.is_last_copy => node.inventory.doubt(),
-        Age::Current | Age::Outlived | Age::Unknown => {}
+    let (current, has_outlived_copy) = quorum.read(node.copy.take(), broker, THOROUGH_LIMIT).await?;
+    if has_outlived_copy && site.is_last_copy {
+        node.known.has_outlived_copy = true;
+        node.inventory.mark_older();
     }
     Ok(current.image.partitions_of(broker, elects_unclean_by_default(config)))
 }
@@ -296,7 +298,8 @@ async fn from_other_broker(config: &Config) -> Option<Vec<PartitionState>> {
             });
         }
     }
-    Some(partitions)
+    // An authorizer leaves out the topics that kafka-node may not describe.
+    Some(partitions).filter(|partitions| !partitions.is_empty())
 }
 
 /// Any node may be the one that elects.

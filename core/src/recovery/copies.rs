@@ -19,6 +19,12 @@ pub struct LogEnd {
 impl LogEnd {
     /// A log that has never had a record, or that is gone.
     pub const EMPTY: LogEnd = LogEnd { epoch: -1, offset: 0 };
+
+    /// A log whose records have all expired shows no epoch, so then the offsets decide.
+    pub fn is_fuller_than(self, other: LogEnd) -> bool {
+        let has_expired = |end: LogEnd| end.epoch == LogEnd::EMPTY.epoch && end.offset > 0;
+        if has_expired(self) || has_expired(other) { self.offset > other.offset } else { self > other }
+    }
 }
 
 /// The header of a record batch, in Kafka's record format 2.
@@ -136,6 +142,8 @@ mod tests {
     fn a_later_epoch_outweighs_a_longer_log() {
         assert!(LogEnd { epoch: 4, offset: 100 } > LogEnd { epoch: 3, offset: 200 });
         assert!(LogEnd { epoch: 0, offset: 1 } > LogEnd::EMPTY);
+        let (expired, behind) = (LogEnd { epoch: -1, offset: 500 }, LogEnd { epoch: 3, offset: 400 });
+        assert!(expired.is_fuller_than(behind) && !behind.is_fuller_than(expired));
     }
 
     #[test]

@@ -105,22 +105,24 @@ impl MetadataCopy {
 #[derive(Clone, Copy, Debug)]
 pub struct Afterlife {
     broker: BrokerId,
-    last_time: i64,
+    last: BatchHeader,
     millis: u64,
 }
 
 impl Afterlife {
     /// `last` is the last batch of the broker's copy.
     pub fn after(last: BatchHeader, broker: BrokerId) -> Afterlife {
-        Afterlife { broker, last_time: last.time, millis: 0 }
+        Afterlife { broker, last, millis: 0 }
     }
 
-    /// Notes the next batch of the quorum, which `image` contains already.
+    /// Notes the next batch of the quorum, which `image` contains already. A snapshot may have replaced those between.
     pub fn note(&mut self, header: BatchHeader, image: &Image) {
         if image.is_unfenced(self.broker) {
-            self.millis += header.time.saturating_sub(self.last_time).clamp(0, LONGEST_GAP_MS).cast_unsigned();
+            let skipped = header.first_offset.saturating_sub(self.last.end.offset);
+            let longest = skipped.saturating_mul(LONGEST_GAP_MS / 2).max(LONGEST_GAP_MS);
+            self.millis += header.time.saturating_sub(self.last.time).clamp(0, longest).cast_unsigned();
         }
-        self.last_time = header.time;
+        self.last = header;
     }
 
     pub fn is_too_long(&self) -> bool {
@@ -183,5 +185,18 @@ mod tests {
         minutes[40].1 = FENCE_3;
         assert!(!is_older(&minutes), "the broker was down");
         assert!(!is_older(&[(86_400, NO_OP), (86_401, NO_OP)]), "the whole cluster was down");
+    }
+
+    #[test]
+    fn a_snapshot_in_which_the_broker_still_runs_counts_for_the_batches_that_it_replaces() {
+        let is_older = |record: &[u8], offset, second| {
+            let mut afterlife = Afterlife::after(header(0, 1, 0), BrokerId(3));
+            afterlife.note(header(offset, 1, second), &copy(0, &[(1, 0, record)]).image);
+            afterlife.is_too_long()
+        };
+        assert!(is_older(UNFENCE_3, 7200, 3600));
+        assert!(!is_older(FENCE_3, 7200, 3600), "the broker was down");
+        assert!(!is_older(UNFENCE_3, 7200, 5), "many changes at once");
+        assert!(!is_older(UNFENCE_3, 20, 3600), "the whole cluster was down");
     }
 }

@@ -210,7 +210,7 @@ impl LostReplica {
 
     fn fuller_than(&self, broker: BrokerId) -> Vec<BrokerId> {
         let others = self.state.replicas.iter().copied().filter(|other| *other != broker);
-        others.filter(|other| self.others.get(&other.0).is_none_or(|end| *end > self.left)).collect()
+        others.filter(|other| self.others.get(&other.0).is_none_or(|end| end.is_fuller_than(self.left))).collect()
     }
 
     fn relief(&self, broker: BrokerId) -> Relief {

@@ -32,6 +32,8 @@ pub(crate) struct MetadataLog {
     pub client: BrokerClient,
     pub cluster_id: String,
     pub epoch: i32,
+    /// The snapshot that was read last.
+    pub snapshot: Option<SnapshotId>,
 }
 
 pub(crate) enum Fetched {
@@ -80,10 +82,16 @@ impl MetadataLog {
 
     /// The reply names the leader even if it is an error.
     async fn request(&mut self, offset: i64, limit: Duration) -> Result<fetch_response::PartitionData, KafkaError> {
-        // With the leader's own epoch as that of the last fetch, every offset up to its end is valid.
+        // With the leader's own epoch as that of the last fetch, every offset up to its end is valid. But the log may
+        // begin at a snapshot, and then needs that one's epoch (`ReplicatedLog.validateOffsetAndEpoch`).
+        let last_epoch = match &self.snapshot {
+            Some(snapshot) if snapshot.end_offset == offset => snapshot.epoch,
+            Some(_) | None if offset == 0 => 0,
+            Some(_) | None => self.epoch,
+        };
         let wanted = FetchPartition::default()
             .with_current_leader_epoch(self.epoch)
-            .with_last_fetched_epoch(if offset == 0 { 0 } else { self.epoch })
+            .with_last_fetched_epoch(last_epoch)
             .with_fetch_offset(offset)
             .with_partition_max_bytes(BYTES);
         let topic = FetchTopic::default().with_topic_id(TOPIC_ID.parse().unwrap_or_default());
@@ -100,6 +108,7 @@ impl MetadataLog {
 
     /// The whole content of a snapshot. Each request has `limit`.
     pub(crate) async fn snapshot(&mut self, id: &SnapshotId, limit: Duration) -> Result<Bytes, KafkaError> {
+        self.snapshot = Some(id.clone());
         let mut content = Vec::new();
         loop {
             let wanted = PartitionSnapshot::default()
