@@ -36,7 +36,6 @@ use crate::model::{NodeName, QuorumAnswer, QuorumRole, Role};
 use crate::plan::properties::parse;
 use crate::report::ask;
 
-use super::apply::stage::Stage;
 use super::servers::{ServerData, Serving, check_new_server, latest};
 
 /// The time limit for all nodes to become ready, and again for the servers to return.
@@ -61,11 +60,8 @@ enum Unproven {
     },
 }
 
-/// Why the servers must not restart together after the stages that are `done`, if they add the server of this node.
-pub async fn new_server_obstacle(config: &Config, done: &[Stage]) -> Option<String> {
-    let mut lists =
-        done.iter().filter_map(|it| if let Stage::Reload { servers, .. } = it { servers.as_ref() } else { None });
-    let present: Vec<NodeName> = lists.nth_back(1)?.iter().map(NodeName::new).collect();
+/// Why the servers must not restart together, if that adds the server of this node to the `present` ones.
+pub async fn new_server_obstacle(config: &Config, present: &[NodeName]) -> Option<String> {
     let own = &config.this_node().name;
     if present.contains(own) {
         return None;
@@ -73,8 +69,8 @@ pub async fn new_server_obstacle(config: &Config, done: &[Stage]) -> Option<Stri
     let (data, serving) = (server_data(config), serving(config).await);
     // It has passed the check in the plan. An earlier step can have left too few servers for it to find the leader.
     let is_left_behind = serving.iter().all(|server| server.node != *own)
-        && matches!((data, latest(&present, &serving)), (Some(ServerData::Epoch(own)), Some(old)) if (1..old.epoch).contains(&own));
-    check_new_server(own, data, &present, &serving).err().filter(|_| !is_left_behind)
+        && matches!((data, latest(present, &serving)), (Some(ServerData::Epoch(own)), Some(old)) if (1..old.epoch).contains(&own));
+    check_new_server(own, data, present, &serving).err().filter(|_| !is_left_behind)
 }
 
 /// `None` if a directory cannot be read. A server that has only looked for a leader has written `snapshot.0`. Blocks.

@@ -21,6 +21,7 @@ use crate::workflow::Round;
 
 use super::document::{ApplyDoc, CONTINUED, Change};
 use super::execute::RealSite;
+use super::stage::Stage;
 use super::worker::edit;
 
 const STOP_LIMIT: Duration = Duration::from_secs(60);
@@ -81,8 +82,18 @@ async fn obstacle(site: &RealSite<'_>, change: &Change, nodes: &[String]) -> Res
         view.members.iter().find(|it| it.state.role().is_none() && change.workers.contains(&it.node.to_string()));
     // A new server may be unable to follow before the others know it.
     let down = down.filter(|_| serving + 1 < nodes.len()).map(|it| format!("ZooKeeper on {} is not ready", it.node));
-    let foreign = ensemble::new_server_obstacle(site.config, &change.flow.stages[..change.flow.done]).await;
+    let foreign = match servers_before(&change.flow.stages[..change.flow.done]) {
+        Some(present) => ensemble::new_server_obstacle(site.config, &present).await,
+        None => None,
+    };
     Ok(view.unread.first().cloned().or(foreign).or(absent).or(down).or(site.lock_holder(change).await?))
+}
+
+/// The members of the ensemble before the last reload among the stages that are `done`.
+fn servers_before(done: &[Stage]) -> Option<Vec<NodeName>> {
+    let mut lists =
+        done.iter().filter_map(|it| if let Stage::Reload { servers, .. } = it { servers.as_ref() } else { None });
+    Some(lists.nth_back(1)?.iter().map(NodeName::new).collect())
 }
 
 /// Stops the quorum member whose `role` the configuration no longer has. Returns whether the
