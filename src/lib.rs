@@ -13,6 +13,7 @@
 // A panic needs `#[expect(.., reason = "why it cannot happen")]`.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 
+pub mod apply;
 pub mod checks;
 pub mod cli;
 pub mod client;

@@ -9,6 +9,7 @@
 // A panic needs `#[expect(.., reason = "why it cannot happen")]`.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 
+pub mod apply;
 pub mod cluster;
 pub mod config;
 pub mod membership;

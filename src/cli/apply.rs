@@ -1,5 +1,5 @@
 //! `kafka-node apply`: its arguments, its question, and the progress of a change on the terminal.
-//! `membership::apply::begin` does the work.
+//! `apply::begin` does the work.
 //!
 //! Effects: the shared documents, the clock, signals, the terminal.
 
@@ -8,19 +8,19 @@ use std::collections::BTreeSet;
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use serde_json::json;
 
+use crate::apply::begin::{Command, Comparison, Start};
+use crate::apply::command::RealPlanner;
+use crate::apply::document::{ApplyDoc, Change};
+use crate::apply::inquiry;
+use crate::apply::planning::{Planned, Request};
+use crate::apply::securing::old_port;
+use crate::apply::stage::Stage;
+use crate::apply::succession::behind_job;
 use crate::cluster::documents::roll::RollState;
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::membership::apply::begin::{Command, Comparison, Start};
-use crate::membership::apply::command::RealPlanner;
-use crate::membership::apply::document::{ApplyDoc, Change};
-use crate::membership::apply::inquiry;
-use crate::membership::apply::planning::{Planned, Request};
-use crate::membership::apply::stage::Stage;
-use crate::membership::apply::succession::behind_job;
-use crate::membership::old_port;
 use crate::membership::placement::Job;
 use crate::model::{Role, parse_size, size};
 use crate::report::ask::{self, ControlError};

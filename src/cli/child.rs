@@ -7,6 +7,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use crate::apply::{self, document::ApplyDoc};
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::election::elect_preferred;
 use crate::cluster::safety::permission::check_safety;
@@ -18,7 +19,6 @@ use crate::config::Config;
 use crate::inspection;
 use crate::machine::disks;
 use crate::machine::processes::set_own_name;
-use crate::membership::apply::{self, document::ApplyDoc};
 use crate::recovery::survey::inquire_directly;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};

@@ -4,10 +4,10 @@
 
 use clap::Args;
 
+use crate::apply::document::ApplyDoc;
 use crate::cluster::store::repair::{Replaced, Resettable};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::membership::apply::document::ApplyDoc;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::Exit;

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use crate::apply::document::ApplyDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::membership::apply::document::ApplyDoc;
 use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;

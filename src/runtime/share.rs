@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::apply::document::ApplyDoc;
+use crate::apply::execute::refusal_of_step;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::{Store, StoreError};
 use crate::cluster::watch::questions::OTHER_REPLY;
 use crate::config::Config;
 use crate::machine::node_release::{chosen_file, chosen_release};
-use crate::membership::apply::document::ApplyDoc;
-use crate::membership::apply::execute::refusal_of_step;
 use crate::model::ChangeSeen;
 use crate::model::UpgradeSeen;
 use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use kafka_node::apply::document::{ApplyDoc, Survey};
+use kafka_node::apply::report::NodeReport;
 use kafka_node::cluster::store::Procedure;
 use kafka_node::cluster::store::claims::Claims;
 use kafka_node::cluster::store::presences::Presences;
 use kafka_node::cluster::store::tail::{Entry, Fold, Tail};
 use kafka_node::cluster::store::topic_settings::{SMALL, may_create_presence_topic, missing, trusts_presence_topic};
 use kafka_node::config::{self, Config};
-use kafka_node::membership::apply::document::{ApplyDoc, Survey};
-use kafka_node::membership::report::NodeReport;
 use kafka_node::model::Role;
 use kafka_node::workflow::LongWork;
 

@@ -36,6 +36,7 @@ const FOLDERS: &[&str] = &[
     "membership/voters",
     "membership/moves",
     "membership",
+    "apply",
     "inspection",
     "setup",
     "takeover",

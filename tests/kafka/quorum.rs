@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
 use kafka_node::client::kafka::settings::{Alteration, Resource};
@@ -16,7 +17,6 @@ use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::store::Store;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::config;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
     TokenOutcome, WatchdogOff,

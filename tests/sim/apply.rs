@@ -27,10 +27,10 @@ mod world;
 
 use std::time::Duration;
 
-use kafka_node_core::membership::apply::document::ApplyDoc;
-use kafka_node_core::membership::apply::planning::plan;
-use kafka_node_core::membership::apply::stage::Stage;
-use kafka_node_core::membership::apply::tasks::{Action, Task, of_duty};
+use kafka_node_core::apply::document::ApplyDoc;
+use kafka_node_core::apply::planning::plan;
+use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::apply::tasks::{Action, Task, of_duty};
 use kafka_node_core::membership::moves::{Effect, decide};
 use kafka_node_core::membership::placement::Job;
 use kafka_node_core::membership::voters::step::next_request;

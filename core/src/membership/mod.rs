@@ -1,9 +1,7 @@
-//! Who belongs to the cluster: the decisions of `apply`, and of what it changes.
+//! Who belongs to the cluster: the `placement` and `moves` of replicas, the `voters` of a dynamic quorum, and
+//! ZooKeeper's `servers`. `apply` decides when they change.
 
-pub mod apply;
 pub mod moves;
-pub mod old_port;
 pub mod placement;
-pub mod report;
 pub mod servers;
 pub mod voters;

@@ -1,5 +1,5 @@
 //! What one node has seen of the clients of its broker's closing ports. `runtime::old_port` collects it, and
-//! `membership::old_port` joins those of all nodes. Times are seconds since 1970.
+//! `apply::securing::old_port` joins those of all nodes. Times are seconds since 1970.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,6 +8,7 @@ mod json;
 
 use std::time::Duration;
 
+use crate::apply::document::{ApplyDoc, Change};
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
@@ -16,7 +17,6 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
-use crate::membership::apply::document::{ApplyDoc, Change};
 use crate::model::{PartitionSeen, Role, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;

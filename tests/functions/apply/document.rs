@@ -1,13 +1,13 @@
 //! The shared document: which node does what, the takeover of the work, the orders of an operator, and its JSON.
 
+use kafka_node::apply::document::{ApplyDoc, Change, Duty, Parts, Survey};
+use kafka_node::apply::report::NodeReport;
+use kafka_node::apply::stage::Stage;
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::documents::workflow::{Order, Workflow};
 use kafka_node::cluster::store::Procedure;
-use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, Parts, Survey};
-use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::{Mode, Moving, Transfer};
 use kafka_node::membership::placement::Goal;
-use kafka_node::membership::report::NodeReport;
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb, WorkKind};
 use kafka_node::workflow::LongWork;
 

@@ -1,13 +1,13 @@
 //! The stages of a change and their order, and what is refused.
 
+use kafka_node::apply::document::ApplyDoc;
+use kafka_node::apply::planning::{Known, Planned, Request, plan};
+use kafka_node::apply::report::{NodeReport, Restart};
+use kafka_node::apply::stage::Stage;
 use kafka_node::cluster::documents::workflow::Order;
 use kafka_node::config::{Config, Node};
-use kafka_node::membership::apply::document::ApplyDoc;
-use kafka_node::membership::apply::planning::{Known, Planned, Request, plan};
-use kafka_node::membership::apply::stage::Stage;
 use kafka_node::membership::moves::Transfer;
 use kafka_node::membership::placement::{Broker, Directory, Layout, Partition, Space};
-use kafka_node::membership::report::{NodeReport, Restart};
 use kafka_node::membership::servers::ServerData;
 use kafka_node::model::{BrokerId, Role};
 use kafka_node::plan::diff::{BOOTSTRAP, Difference};

@@ -1,14 +1,14 @@
 //! What a new `kafka-node apply` does about the last change, and which tasks a duty has.
 
+use kafka_node::apply::document::{ApplyDoc, Change, Duty, EDITED};
+use kafka_node::apply::planning::Request;
+use kafka_node::apply::stage::Stage;
+use kafka_node::apply::succession::{Succession, succession};
+use kafka_node::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node::cluster::documents::json;
 use kafka_node::cluster::documents::procedure::Procedure;
 use kafka_node::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node::cluster::documents::workflow::Order;
-use kafka_node::membership::apply::document::{ApplyDoc, Change, Duty, EDITED};
-use kafka_node::membership::apply::planning::Request;
-use kafka_node::membership::apply::stage::Stage;
-use kafka_node::membership::apply::succession::{Succession, succession};
-use kafka_node::membership::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node::membership::moves::Mode;
 use kafka_node::membership::placement::{Broker, Directory, Goal, Job, Layout};
 use kafka_node::model::{BrokerId, NodeName, Role, RollVerb};

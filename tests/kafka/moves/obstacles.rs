@@ -1,8 +1,8 @@
 //! Three brokers of Kafka 2.6.0 with an authorizer: a missing right, old throttle lists, a failed disk, and a topic
 //! that is deleted while its broker is dead.
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::store::StoreError;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::membership::moves::{Transfer, examine};
 use serde_json::json;
 use zookeeper_client::{Acls, Client, CreateMode};

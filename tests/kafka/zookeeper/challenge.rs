@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::cluster::store::Store;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{ChallengeOutcome, NodeName, Presence, SharedOutcome};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::Store;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     LockSeen, NodeFacts, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
 };

@@ -1,9 +1,9 @@
 //! What holds up an upgrade must reach the operator: a dual write that stands still, and a task that fails.
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::cluster::store::Store;
 use kafka_node::config::{self, Config};
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{MigrationPhase, Release, WorkKind, WorkTask};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;

@@ -1,7 +1,7 @@
 //! A node of release 0.1.0 in the same cluster. Its znodes are written here exactly as that release writes them.
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{LockSeen, NodeName, Presence, SharedOutcome, SharedState, TokenOutcome};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions};

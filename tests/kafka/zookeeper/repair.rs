@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::cluster::store::{Store, StoreError};
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{
     LockSeen, NodeName, Presence, Release, RollTask, RollVerb, SharedOutcome, SharedState, TokenOutcome,
 };

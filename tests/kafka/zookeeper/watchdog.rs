@@ -1,7 +1,7 @@
 //! The switch that turns the watchdog off in the whole cluster.
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
-use kafka_node::membership::apply::document::ApplyDoc;
 use kafka_node::model::{NodeName, OffScope, Presence, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 

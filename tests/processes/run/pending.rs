@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
+use kafka_node::apply::answer::examine;
+use kafka_node::apply::report::NodeReport;
 use kafka_node::config::{Config, Source, load};
-use kafka_node::membership::examination::examine;
-use kafka_node::membership::report::NodeReport;
 use kafka_node::membership::servers::ServerData;
 use kafka_node::model::Role;
 use kafka_node::workflow::setup::NodeSetup;

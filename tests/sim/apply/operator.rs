@@ -8,12 +8,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use kafka_node_core::apply::begin::{Command, Comparison, Start};
+use kafka_node_core::apply::document::{ApplyDoc, Change};
+use kafka_node_core::apply::planning::Request;
+use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::cluster::documents::roll::RollState;
 use kafka_node_core::cluster::documents::workflow::Order;
-use kafka_node_core::membership::apply::begin::{Command, Comparison, Start};
-use kafka_node_core::membership::apply::document::{ApplyDoc, Change};
-use kafka_node_core::membership::apply::planning::Request;
-use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::placement::Job;
 use kafka_node_core::model::{Release, Rng};
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};

@@ -9,11 +9,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::cluster::documents::error::DocumentError;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
-use kafka_node_core::membership::apply::document::ApplyDoc;
 use kafka_node_core::model::Moment;
 use kafka_node_core::workflow::Documents;
 

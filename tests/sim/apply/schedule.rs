@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use kafka_node_core::apply::document::ApplyDoc;
+use kafka_node_core::apply::planning::Request;
+use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::apply::worker::ApplyWorker;
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::cluster::documents::workflow::Order;
-use kafka_node_core::membership::apply::document::ApplyDoc;
-use kafka_node_core::membership::apply::planning::Request;
-use kafka_node_core::membership::apply::stage::Stage;
-use kafka_node_core::membership::apply::worker::ApplyWorker;
 use kafka_node_core::membership::placement::{Goal, Job};
 use kafka_node_core::model::{WorkKind, WorkTask};
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;

@@ -1,16 +1,16 @@
 //! What each effect of a worker or a command does to the model. Their order is that of the product.
 
+use kafka_node_core::apply::begin::Planner;
+use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node_core::apply::planning::{self, Known, Planned};
+use kafka_node_core::apply::report::NodeReport;
+use kafka_node_core::apply::seen::Seen;
+use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::apply::tasks::{Action, kept_directory};
+use kafka_node_core::apply::worker::Site;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::membership::apply::begin::Planner;
-use kafka_node_core::membership::apply::document::{ApplyDoc, Change, EDITED};
-use kafka_node_core::membership::apply::planning::{self, Known, Planned};
-use kafka_node_core::membership::apply::seen::Seen;
-use kafka_node_core::membership::apply::stage::Stage;
-use kafka_node_core::membership::apply::tasks::{Action, kept_directory};
-use kafka_node_core::membership::apply::worker::Site;
 use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving, Observed, Scope};
 use kafka_node_core::membership::placement::Goal;
-use kafka_node_core::membership::report::NodeReport;
 use kafka_node_core::membership::voters::step::Request;
 use kafka_node_core::model::NodeName;
 use kafka_node_core::model::settings::{Alteration, Resource};

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use kafka_node_core::apply::document::ApplyDoc;
+use kafka_node_core::apply::planning::{self, Known, Planned};
+use kafka_node_core::apply::report::{NodeReport, Restart};
+use kafka_node_core::apply::worker::TasksOfDuty;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::config::Config;
-use kafka_node_core::membership::apply::document::ApplyDoc;
-use kafka_node_core::membership::apply::planning::{self, Known, Planned};
-use kafka_node_core::membership::apply::worker::TasksOfDuty;
 use kafka_node_core::membership::moves::{Decision, Key, Mode, Moving, Observed, Values};
 use kafka_node_core::membership::placement::Goal;
-use kafka_node_core::membership::report::{NodeReport, Restart};
 use kafka_node_core::membership::voters::step::Request;
 use kafka_node_core::model::controllers::QuorumSeen;
 use kafka_node_core::model::settings::{Alteration, Resource};

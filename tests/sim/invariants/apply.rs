@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use kafka_node_core::apply::document::Change;
+use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::membership::apply::document::Change;
-use kafka_node_core::membership::apply::stage::Stage;
 use kafka_node_core::membership::moves::Values;
 use kafka_node_core::membership::placement::Partition;
 

@@ -1,9 +1,9 @@
 //! The stages that secure a running cluster, with an operator who interrupts them at every point.
 
+use kafka_node::apply::document::Change;
+use kafka_node::apply::succession::{Succession, succession};
 use kafka_node::cluster::documents::roll::RollState;
 use kafka_node::config::security::SecurityPhase::{self, Closed, Open, Used};
-use kafka_node::membership::apply::document::Change;
-use kafka_node::membership::apply::succession::{Succession, succession};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! When the nodes set themselves up before the plan.
 
-use kafka_node::membership::apply::setup::due;
+use kafka_node::apply::setup::due;
 use kafka_node::workflow::setup::NodeSetup;
 
 use super::{BOTH, Case, DYNAMIC};

@@ -2,8 +2,8 @@
 //! present one. A server with ZOOKEEPER-3829 that leads with another address or vote than in the stale list commits
 //! nothing (`Leader.getDesignatedLeader`), so any difference in a line `server.N` is a change of the members.
 
+use crate::apply::report::NodeReport;
 use crate::config::{Config, Node, has_vote};
-use crate::membership::report::NodeReport;
 use crate::membership::servers::check_new_server;
 
 use super::planning::Known;

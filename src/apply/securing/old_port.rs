@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::machine::clock::unix_seconds;
 use crate::model::{NodeName, Role};
 
-pub use kafka_node_core::membership::old_port::OldPort;
+pub use kafka_node_core::apply::securing::old_port::OldPort;
 
 /// If the presences cannot be read, all nodes are [`OldPort::unreported`].
 pub async fn read(config: &Config, store: &Store) -> OldPort {

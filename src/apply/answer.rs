@@ -27,14 +27,15 @@ use crate::machine::installed::successor_runs;
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::release_of;
 use crate::machine::programs::SystemPrograms;
+use crate::membership::ensemble::server_data;
+use crate::membership::used;
 use crate::model::Role;
 use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
 use crate::plan::make;
 use crate::plan::properties::parse;
 use crate::workflow::setup::RootUnit;
 
-use super::apply::irreversible::is_retention;
-use super::ensemble::server_data;
+use super::irreversible::is_retention;
 use super::report::{NodeReport, Restart};
 
 /// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
@@ -77,7 +78,7 @@ fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
             examine_directories(&mut report, &loaded.as_running(&running), config, &running);
             let checked = examine_jvms(&mut report, loaded, config, &running);
             report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
-            super::securing::examine(&mut report, config, &running);
+            super::securing::node::examine(&mut report, config, &running);
         }
         Err(error) => report.problems.push(error.one_line().to_owned()),
     }
@@ -104,7 +105,7 @@ pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         node: node.name.to_string(),
         runs: Role::ALL.into_iter().filter(runs).collect(),
         ids,
-        had_replicas: Some(super::used::is_marked(state_dir)),
+        had_replicas: Some(used::is_marked(state_dir)),
         retention: (running.jvm(Role::Kafka))
             .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
         server_lines: lines.filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone()))).collect(),

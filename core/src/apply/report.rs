@@ -6,10 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Node;
 use crate::config::security::SecurityPhase;
+use crate::membership::servers::ServerData;
 use crate::model::Role;
 use crate::workflow::setup::NodeSetup;
-
-use super::servers::ServerData;
 
 /// Other nodes read it, so it has no secrets. The fields that are skipped when empty are missing in the report of
 /// kafka-node 0.3.0, and in every report that such a node has rewritten.

@@ -8,6 +8,8 @@
 
 use std::time::Duration;
 
+use crate::apply::answer;
+use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::safety::verdict::order;
@@ -18,12 +20,10 @@ use crate::jvm::next_settings::Occasion;
 use crate::jvm::restart_check::check_settings;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
-use crate::membership::examination;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
-use crate::membership::report::NodeReport;
 use crate::membership::voters::change;
-use crate::membership::{ensemble, left, securing};
+use crate::membership::{ensemble, left};
 use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, WorkTask};
 use crate::plan::make;
 use crate::report::ask;
@@ -33,6 +33,7 @@ use crate::workflow::setup::{NodeSetup, RootUnit};
 use crate::workflow::worker::{self, Outcome};
 
 use super::document::{ApplyDoc, Change, EDITED};
+use super::securing::node as securing;
 use super::servers;
 use super::tasks::{self, Action};
 use super::worker::{ApplyWorker, Site};
@@ -71,7 +72,7 @@ impl Site for RealSite<'_> {
             return Ok(NodeReport { node: self.config.this_node().name.to_string(), setup, ..NodeReport::default() });
         }
         let loaded = self.config.origin.config().map_err(|error| error.one_line().to_owned())?;
-        Ok(examination::examine(&loaded).await)
+        Ok(answer::examine(&loaded).await)
     }
 
     async fn look(

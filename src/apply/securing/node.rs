@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::apply::report::NodeReport;
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::NoConnection;
 use crate::client::kafka::broker::KafkaErrorKind;
@@ -21,13 +22,11 @@ use crate::machine::host::{HostRoot, facts};
 use crate::model::{BrokerId, RegistrationOutcome, Role};
 use crate::plan::make;
 
-use super::report::NodeReport;
-
 /// For one attempt to change the ACLs of all znodes.
 const ZNODES_LIMIT: Duration = Duration::from_secs(240);
 
 /// Adds the phases of this node to its `report`, and why it cannot be secured. Blocks.
-pub(super) fn examine(report: &mut NodeReport, files: &Config, running: &Running) {
+pub(crate) fn examine(report: &mut NodeReport, files: &Config, running: &Running) {
     let (chosen, state_dir) = (files.security.phase, &files.paths.state_dir);
     let outdated = report.restarts.iter().filter_map(|restart| Record::read(state_dir, restart.role));
     let phases = Vec::from_iter(outdated.map(|record| record.security()));
@@ -70,7 +69,7 @@ fn rehearse(files: &Config, phase: SecurityPhase) -> Result<(), String> {
 }
 
 /// Stores `phase`, or returns why not. A machine that was replaced during the change has begun in the last phase.
-pub(super) fn choose(files: &Config, phase: SecurityPhase) -> Result<Option<String>, String> {
+pub(crate) fn choose(files: &Config, phase: SecurityPhase) -> Result<Option<String>, String> {
     match (files.security.phase, phase) {
         (Closed, Used) => Ok(None),
         (Closed, Open | Offered) => Ok(Some("this node has no old ports, so run kafka-node apply --retry".to_owned())),
@@ -78,7 +77,7 @@ pub(super) fn choose(files: &Config, phase: SecurityPhase) -> Result<Option<Stri
     }
 }
 
-pub(super) async fn set_znode_acls(loaded: &Config, protects: bool) -> Result<(), String> {
+pub(crate) async fn set_znode_acls(loaded: &Config, protects: bool) -> Result<(), String> {
     // This node's broker may still run without the login.
     let session = ZooKeeperSession::of(&in_phase(loaded, Used).map_err(|error| error.one_line().to_owned())?);
     let done = session.ask(ZNODES_LIMIT, |client| async move { Ok(acls::set_all(&client, protects).await?) }).await;
@@ -88,7 +87,7 @@ pub(super) async fn set_znode_acls(loaded: &Config, protects: bool) -> Result<()
 
 /// Logs in at the new port of every broker and quorum member, as this node's JVMs will. Returns the reason if one of
 /// them rejects that, and fails if one does not respond.
-pub(super) async fn prove_logins(loaded: &Config) -> Result<Option<String>, String> {
+pub(crate) async fn prove_logins(loaded: &Config) -> Result<Option<String>, String> {
     let config = in_phase(loaded, Used).map_err(|error| error.one_line().to_owned())?;
     let left = Vec::from_iter(config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()));
     let config = &config.without_nodes(&left);

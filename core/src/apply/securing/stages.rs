@@ -6,18 +6,17 @@
 //! - Every node has logged in at every new port before any node depends on it.
 //! - Only an operator's `resume` closes the old ports, and nothing opens them again.
 
+use crate::apply::planning::{Known, Planned};
+use crate::apply::stage::Stage;
 use crate::cluster::documents::workflow::Workflow;
 use crate::config::Config;
 use crate::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
 use crate::model::Role;
 
-use super::planning::{Known, Planned};
-use super::stage::Stage;
-
 type Jvms = Vec<(String, Vec<Role>)>;
 
 /// Appends the stages that lead to `[security] enabled`, or back from a half-secured cluster without that key.
-pub(super) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Result<(), String> {
+pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Result<(), String> {
     let staying = || config.nodes.iter().filter(|node| !node.leaves);
     let reports = known.reports.iter().filter(|report| staying().any(|node| node.name.as_str() == report.node));
     let phases = reports.flat_map(|report| report.security.iter().map(|phase| (*phase, &report.node)));
@@ -79,7 +78,7 @@ fn is_closing(flow: &Workflow<Stage>) -> bool {
 }
 
 /// The stages that undo `flow` if it is aborted now. Empty unless it secures the cluster, and closes no port yet.
-pub(super) fn way_back(flow: &Workflow<Stage>) -> Vec<Stage> {
+pub(crate) fn way_back(flow: &Workflow<Stage>) -> Vec<Stage> {
     let begun = &flow.stages[..flow.stages.len().min(flow.done + 1)];
     let from = flow.stages.iter().skip(flow.done).find_map(|stage| match stage {
         Stage::AwaitClients { from } if begun.iter().any(Stage::is_of_securing) => Some(*from),

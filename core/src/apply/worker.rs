@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
 use crate::membership::placement::Goal;
-use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
 use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};

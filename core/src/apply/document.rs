@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::apply::report::NodeReport;
 use crate::cluster::documents::json::{self, ParseError, check_name};
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::procedure::Procedure;
@@ -19,13 +20,12 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::membership::moves::{Memory, Mode, Moving};
 use crate::membership::placement::Job;
-use crate::membership::report::NodeReport;
 use crate::model::documents::APPLY;
 use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
-use super::securing::way_back;
+use super::securing::stages::way_back;
 use super::stage::{Stage, named};
 
 /// The worker writes the document at least this often. Each write is read by all nodes.

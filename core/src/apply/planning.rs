@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::apply::report::NodeReport;
 use crate::config::{Config, Node};
 use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Job, Layout, Move, Placement};
-use crate::membership::report::NodeReport;
 use crate::membership::servers::restarts_together;
 use crate::model::controllers::QuorumSeen;
 use crate::model::{BrokerId, MIB, Role, Version, size};
@@ -83,7 +83,7 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
         planner.planned.irreversible =
             irreversible::sentences(config, &known.reports, &known.seen, known.layout.as_ref().ok());
         planner.all_stages(request);
-        planner.refusals.extend(securing::plan(config, known, &mut planner.planned).err());
+        planner.refusals.extend(securing::stages::plan(config, known, &mut planner.planned).err());
     }
     if planner.refusals.is_empty() {
         planner.unlisted_voters();

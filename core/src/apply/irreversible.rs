@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::apply::report::NodeReport;
 use crate::config::{Config, pairs};
 use crate::membership::placement::Layout;
-use crate::membership::report::NodeReport;
 use crate::model::settings::Settings;
 use crate::model::{BrokerId, MIB, Role, Span, size};
 

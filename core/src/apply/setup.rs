@@ -1,7 +1,7 @@
 //! Decides whether the nodes set themselves up before a change is planned.
 
+use crate::apply::report::NodeReport;
 use crate::config::Config;
-use crate::membership::report::NodeReport;
 use crate::model::Role;
 use crate::workflow::setup::{NodeSetup, SetupPlan};
 

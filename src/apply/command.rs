@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::apply::report::NodeReport;
 use crate::checks::credentials::outdated;
 use crate::client::kafka::quorum::{self, Controller, QuorumSeen};
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
@@ -12,7 +13,6 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
 use crate::membership::moves;
 use crate::membership::moves::{examine, observe_for_plan};
-use crate::membership::report::NodeReport;
 use crate::model::{Role, Version};
 use crate::report::ask;
 use crate::workflow::setup::SetupPlan;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::apply::report::NodeReport;
 use crate::config::{Config, Node};
-use crate::membership::report::NodeReport;
 use crate::model::{BrokerId, Role};
 
 use super::planning::Known;

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::apply::answer::of_running;
+use crate::apply::report::NodeReport;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::BrokerClient;
@@ -13,9 +15,7 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::membership::ensemble;
-use crate::membership::examination::of_running;
 use crate::membership::moves::observe;
-use crate::membership::report::NodeReport;
 use crate::model::{Presence, Role};
 
 use super::irreversible::{self, DYNAMIC_QUORUM, TOPIC_KEYS};

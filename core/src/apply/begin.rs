@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::apply::report::NodeReport;
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};
 use crate::membership::placement::Job;
-use crate::membership::report::NodeReport;
 use crate::model::Presence;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::setup::{SetupPlan, failures, with_old_node};

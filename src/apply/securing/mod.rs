@@ -1,0 +1,4 @@
+//! Secures a running cluster: the part of each `node`, and who still uses an `old_port`.
+
+pub(super) mod node;
+pub mod old_port;
