@@ -28,7 +28,7 @@ use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::release_of;
 use crate::machine::programs::SystemPrograms;
 use crate::membership::ensemble::server_data;
-use crate::membership::used;
+use crate::membership::had_replicas;
 use crate::model::Role;
 use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
 use crate::plan::make;
@@ -105,7 +105,7 @@ pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         node: node.name.to_string(),
         runs: Role::ALL.into_iter().filter(runs).collect(),
         ids,
-        had_replicas: Some(used::is_marked(state_dir)),
+        had_replicas: Some(had_replicas::is_marked(state_dir)),
         retention: (running.jvm(Role::Kafka))
             .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
         server_lines: lines.filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone()))).collect(),

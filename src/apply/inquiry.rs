@@ -1,4 +1,4 @@
-//! Asks the cluster for what the planner has `seen`.
+//! Asks the cluster for the `cluster_facts` of the planner.
 //!
 //! Effects: sends requests to brokers and quorum members, and reads the presences; the clock for time limits.
 
@@ -18,15 +18,15 @@ use crate::membership::ensemble;
 use crate::membership::moves::observe;
 use crate::model::{Presence, Role};
 
+use super::cluster_facts::ClusterFacts;
 use super::irreversible::{self, DYNAMIC_QUORUM, TOPIC_KEYS};
-use super::seen::Seen;
 
 /// Topics in one request. With ZooKeeper the broker reads them one after the other.
 const BATCH: usize = 200;
 
 /// `config` is that of the files, with the addresses of the running JVMs.
-pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> Seen {
-    let mut seen = Seen::default();
+pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> ClusterFacts {
+    let mut seen = ClusterFacts::default();
     let restarts = |role| reports.iter().flat_map(|report| &report.restarts).any(|restart| restart.role == role);
     let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default().into_iter().flatten();
     seen.supervisors = online.filter(|it| it.seen.status != Presence::STOPPING).map(|it| it.node.to_string()).collect();
@@ -40,7 +40,7 @@ pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> See
 /// What a change to the files of `config` could not undo. Only this node needs to have them. `None` if no broker tells
 /// its settings.
 pub async fn preview(config: &Config, store: &Store) -> Option<Vec<String>> {
-    let (files, mut seen) = (config.with_members(None), Seen::default());
+    let (files, mut seen) = (config.with_members(None), ClusterFacts::default());
     let reports = [of_running(&files, &config.origin.running)];
     ask_brokers(&mut seen, config, &reports, true).await;
     let observed = if seen.topics.is_some() { observe(config, store, CLUSTER_TIMEOUT * 3).await.ok() } else { None };
@@ -53,7 +53,12 @@ pub async fn preview(config: &Config, store: &Store) -> Option<Vec<String>> {
     (!found.is_empty() || !seen.settings.is_empty() || reports[0].retention.is_some()).then_some(found)
 }
 
-async fn ask_brokers(seen: &mut Seen, config: &Config, reports: &[NodeReport], with_settings: bool) -> Option<()> {
+async fn ask_brokers(
+    seen: &mut ClusterFacts,
+    config: &Config,
+    reports: &[NodeReport],
+    with_settings: bool,
+) -> Option<()> {
     let mut client = connect(config, Deadline::after(REQUEST_TIMEOUT)).await.ok()?;
     seen.brokers = client.metadata(Some(&[]), REQUEST_TIMEOUT).await.ok()?.brokers;
     let requests = seen.brokers.iter().filter(|_| with_settings).map(|(&id, address)| {

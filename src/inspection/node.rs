@@ -35,8 +35,8 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
 use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
-use crate::membership::used;
-use crate::membership::voters::logged;
+use crate::membership::had_replicas;
+use crate::membership::voters::in_metadata_log;
 use crate::model::{NodeName, Role, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
@@ -113,7 +113,8 @@ pub(crate) fn clocks(config: Config, limit: Duration) -> Vec<String> {
 /// The warnings about a KRaft quorum: there are several, or this node's voters may form none.
 fn voter_findings(plan: &Plan) -> Vec<Finding> {
     let Some(config) = plan.config.with_controllers().cloned() else { return Vec::new() };
-    let mut reasons = if config.this_node().roles.controller { logged::obstacles(&config) } else { Vec::new() };
+    let mut reasons =
+        if config.this_node().roles.controller { in_metadata_log::obstacles(&config) } else { Vec::new() };
     reasons.extend(block_on(Deadline::after(LIMIT), async move || quorum::separate(&config, LIMIT).await).flatten());
     reasons.iter().map(|reason| Finding::new(Weight::Warn, reason.code(), reason.to_string(), "")).collect()
 }
@@ -135,7 +136,7 @@ fn broker_finding(plan: &Plan) -> Option<Finding> {
     let plan = kept.as_ref().unwrap_or(plan);
     let failed = failed_directories(plan, &preflight::directories(&plan.config, Role::Kafka, |_| true));
     let failed: Vec<_> = failed.into_iter().map(|(path, _)| path).collect();
-    let site = Site::of(plan, &failed, used::directories(&plan.config.paths.state_dir, &last));
+    let site = Site::of(plan, &failed, had_replicas::directories(&plan.config.paths.state_dir, &last));
     guard::finding(&plan.config, &site, inquire_directly)
 }
 

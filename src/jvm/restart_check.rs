@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::checks::{Finding, MOVED_CONTROLLER, Weight, preflight};
 use crate::cluster::watch::logins::check_logins;
 use crate::cluster::watch::questions::Ask;
-use crate::cluster::watch::{next_start, removed_directories};
+use crate::cluster::watch::{key_stores, removed_directories};
 use crate::config::Config;
 use crate::plan::{HostFacts, Plan};
 
@@ -36,7 +36,7 @@ pub fn check_state_dir(config: &Config, in_use: &[PathBuf]) -> Result<(), String
 
 /// Fails if a JVM could not use the stores or logins that are on disk now.
 pub fn check_credentials(config: &Config) -> Result<(), String> {
-    next_start::check_key_stores(config)?;
+    key_stores::check_key_stores(config)?;
     check_logins(config)
 }
 

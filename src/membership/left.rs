@@ -17,7 +17,7 @@ pub const HAS_LEFT: &str = "this node has left the cluster and stays down: run s
 
 /// Records that this node has left.
 pub fn mark(config: &Config) -> Result<(), String> {
-    super::used::unmark(&config.paths.state_dir)?;
+    super::had_replicas::unmark(&config.paths.state_dir)?;
     let (path, text) = (file(config), b"kafka-node apply has removed this node from the cluster.\n");
     write_whole(&path, text, PLAIN_MODE, Durability::PowerCut)
         .map_err(|error| format!("cannot write {}: {error}", path.display()))

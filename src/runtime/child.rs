@@ -27,7 +27,7 @@ use crate::model::{Denial, FailoverOutcome, Release, SafetyOutcome, WorkTask};
 use crate::recovery::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
 
-use super::share::{SharedReply, SharedRequest, TOPIC_LIMIT};
+use super::shared_documents::{SharedReply, SharedRequest, TOPIC_LIMIT};
 
 /// The hidden command of the child.
 const COMMAND: &str = "child";

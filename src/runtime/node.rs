@@ -24,7 +24,7 @@ use crate::jvm::{Order, remove_stale_pipes, started};
 use crate::machine::clock::rfc3339_millis;
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
-use crate::membership::used;
+use crate::membership::had_replicas;
 use crate::membership::voters::replace;
 use crate::model::{
     DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
@@ -585,7 +585,7 @@ impl Node {
         let view = self.view(now);
         self.reporter.show(&view);
         if view.partitions.is_some_and(|it| it.replicas > 0) && !std::mem::replace(&mut self.had_replicas, true) {
-            self.write(used::mark);
+            self.write(had_replicas::mark);
         }
         // An upgrade creates the class data archives of the next release. Creating those of the current one would block
         // that work and replace its result.

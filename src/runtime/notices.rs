@@ -13,7 +13,7 @@ use crate::model::{Priority, Role};
 use crate::supervisor::Action;
 
 use super::probes::Probes;
-use super::share::Notification;
+use super::shared_documents::Notification;
 
 impl Probes {
     /// Sends a notification to the other nodes without waiting for the result. The next probe shows its effect. If the

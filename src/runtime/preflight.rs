@@ -11,7 +11,7 @@ use crate::cluster::watch::empty_member::{Admission, EmptyMember, Format};
 use crate::cluster::watch::removed_directories;
 use crate::jvm::started;
 use crate::logs::entries::Journal;
-use crate::membership::used;
+use crate::membership::had_replicas;
 use crate::membership::voters::directory;
 use crate::model::{PreflightOutcome, Priority, Role, WaitReason};
 use crate::plan::Plan;
@@ -55,7 +55,7 @@ impl Preflight {
         let kept = removed_directories::with_kept(&self.plan, &last);
         let plan = kept.as_ref().unwrap_or(&self.plan);
         let Machine { findings, failed } = of_machine(plan, role, own_ports);
-        let site = Site::of(plan, &failed, used::directories(&plan.config.paths.state_dir, &last));
+        let site = Site::of(plan, &failed, had_replicas::directories(&plan.config.paths.state_dir, &last));
         // The JVM has the controller's port itself. The machine counts again before its next start.
         if self.only_votes {
             return Event::Preflight { role, outcome: self.of_held_broker(plan, &site, &mut guards.broker) };

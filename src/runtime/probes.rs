@@ -47,7 +47,7 @@ use super::disks;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
 use super::preflight::{Guards, Preflight};
-use super::share::{SharedDocuments, topic_of};
+use super::shared_documents::{SharedDocuments, topic_of};
 use super::turns::LastHolder;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has

@@ -1,5 +1,5 @@
 //! Who has the restart token of a KRaft cluster while its topic takes no writes, for example because the hung broker
-//! has a replica of it. The nodes then take turns by the clock. `share` calls this.
+//! has a replica of it. The nodes then take turns by the clock. `shared_documents` calls this.
 
 use std::time::Duration;
 

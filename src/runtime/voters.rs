@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::client::kafka::quorum;
 use crate::machine::background::{Pending, spawn};
 use crate::machine::deadline::Deadline;
-use crate::membership::voters::logged;
+use crate::membership::voters::in_metadata_log;
 use crate::model::{Role, RunId, WaitReason};
 use crate::plan::Plan;
 use crate::supervisor::{NodeView, PROBE_LIMIT, Waiting};
@@ -74,7 +74,7 @@ fn state(view: &NodeView) -> Option<(RunId, bool)> {
 
 fn look(plan: Arc<Plan>, in_quorum: bool) -> Pending<Vec<WaitReason>> {
     if !in_quorum {
-        return spawn(move || logged::obstacles(plan.config_of(Role::Controller)));
+        return spawn(move || in_metadata_log::obstacles(plan.config_of(Role::Controller)));
     }
     Pending::of_task(
         async move { Vec::from_iter(quorum::separate(plan.config_of(Role::Controller), PROBE_LIMIT).await) },

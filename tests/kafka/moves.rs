@@ -15,7 +15,7 @@ use kafka_node::client::kafka::settings::{Alteration, Resource, Settings};
 use kafka_node::cluster::store::Store;
 use kafka_node::config::Config;
 use kafka_node::membership::moves::{
-    Effect, Key, Mode, Mover, Moving, Observed, Pace, Round, Scope, forget_broker, observe,
+    Effect, Key, Mode, Mover, Moving, Observed, Round, RoundTiming, Scope, forget_broker, observe,
 };
 use kafka_node::membership::placement::Goal;
 use kafka_node::model::{BrokerId, Moment};
@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
         let (mut last, mut mover) = (String::new(), Mover::default());
         let round = async || {
             // A new pace plans whenever that can help.
-            let scope = Pace::default().scope(Moment::from_origin(Duration::ZERO), None, mode, &self.moving);
+            let scope = RoundTiming::default().scope(Moment::from_origin(Duration::ZERO), None, mode, &self.moving);
             let (config, store) = (&self.config, &self.store);
             let round = async {
                 let decision = mover.look((config, store), goal, rate, mode, &self.moving, scope).await?;

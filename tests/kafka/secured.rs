@@ -15,7 +15,7 @@ use kafka_node::client::kafka::rights::Right;
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::cluster::store::Store;
 use kafka_node::cluster::watch::certificates::{ListenerCertificate, StoreSource, examine, reload};
-use kafka_node::cluster::watch::next_start::check_key_stores;
+use kafka_node::cluster::watch::key_stores::check_key_stores;
 use kafka_node::config::{self, Config};
 use kafka_node::model::{BrokerId, BrokerOutcome, FenceOutcome, InSyncOutcome, NodeName, SessionId, TokenOutcome};
 use kafka_node::upgrade::settings::apply;

@@ -10,7 +10,7 @@ use crate::membership::placement::Layout;
 use crate::model::settings::Settings;
 use crate::model::{BrokerId, MIB, Role, Span, size};
 
-use super::seen::Seen;
+use super::cluster_facts::ClusterFacts;
 
 pub const DYNAMIC_QUORUM: &str = "the quorum of controllers becomes dynamic, and can never become static again";
 
@@ -56,7 +56,7 @@ pub enum Loss {
 }
 
 /// One sentence for each loss that concerns a topic. `config` is that of the files.
-pub fn sentences(config: &Config, reports: &[NodeReport], seen: &Seen, layout: Option<&Layout>) -> Vec<String> {
+pub fn sentences(config: &Config, reports: &[NodeReport], seen: &ClusterFacts, layout: Option<&Layout>) -> Vec<String> {
     let sentence = |(loss, brokers): (Loss, BTreeSet<BrokerId>)| {
         let (change, limit) = match &loss {
             Loss::Offsets { from, to } => {
@@ -103,7 +103,7 @@ pub fn sentences(config: &Config, reports: &[NodeReport], seen: &Seen, layout: O
 }
 
 /// Each with the brokers that it concerns.
-pub fn losses(config: &Config, reports: &[NodeReport], seen: &Seen) -> BTreeMap<Loss, BTreeSet<BrokerId>> {
+pub fn losses(config: &Config, reports: &[NodeReport], seen: &ClusterFacts) -> BTreeMap<Loss, BTreeSet<BrokerId>> {
     let mut losses: BTreeMap<Loss, BTreeSet<BrokerId>> = BTreeMap::new();
     for node in config.nodes_with(Role::Kafka).filter(|node| !node.leaves) {
         let (report, levels) =

@@ -3,6 +3,7 @@
 //! carries the list out. `command` and `execute` have the effects on a real cluster.
 
 pub mod begin;
+pub mod cluster_facts;
 pub mod document;
 mod entries;
 pub mod irreversible;
@@ -10,7 +11,6 @@ mod job;
 pub mod planning;
 pub mod report;
 pub mod securing;
-pub mod seen;
 mod server_changes;
 pub mod setup;
 pub mod stage;

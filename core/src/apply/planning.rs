@@ -17,9 +17,9 @@ use crate::model::controllers::QuorumSeen;
 use crate::model::{BrokerId, MIB, Role, Version, size};
 use crate::plan::diff::BOOTSTRAP;
 
+use super::cluster_facts::ClusterFacts;
 use super::document::ApplyDoc;
 use super::entries::{self, doubtful_id, strangers, unknown_entry};
-use super::seen::Seen;
 use super::server_changes::{self, former_lines};
 use super::stage::{Stage, named};
 use super::{irreversible, job, securing};
@@ -60,7 +60,7 @@ pub struct Known {
     /// The moves that Kafka carries out now.
     pub running: Vec<Transfer>,
     pub doc: ApplyDoc,
-    pub seen: Seen,
+    pub seen: ClusterFacts,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::membership::moves::{Decision, Effect, Mode, Moving, Pace, Scope};
+use crate::membership::moves::{Decision, Effect, Mode, Moving, RoundTiming, Scope};
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
 use crate::workflow::worker::{Outcome, Turn, Worker};
@@ -57,7 +57,7 @@ pub struct ApplyWorker<'a, D, S> {
     moving: Moving,
     /// The stage whose last round has left `moving`, which is then newer than the document.
     unsaved: Option<String>,
-    pace: Pace,
+    pace: RoundTiming,
     /// The last round of the moves wants the next one soon.
     hurries: bool,
     order: Vec<NodeName>,

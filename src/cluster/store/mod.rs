@@ -1,5 +1,5 @@
 //! The "documents" (small JSON texts) that all nodes share: maintenance lock, rolling restart, upgrade, cluster stop,
-//! restart token and switch of the watchdog. `runtime::share` and the commands read and change them through a
+//! restart token and switch of the watchdog. `runtime::shared_documents` and the commands read and change them through a
 //! [`Store`]; `lock`, `roll` and `document` define what they contain.
 //!
 //! They are stored in ZooKeeper (`znodes`), or in a Kafka topic if the cluster has no ZooKeeper (`topic`). Both have

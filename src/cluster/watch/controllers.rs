@@ -1,7 +1,7 @@
 //! Does for a KRaft cluster what `runtime::probes` otherwise does with ZooKeeper: reads the state of the quorum, and
 //! fences a crashed broker.
 //!
-//! `runtime::share` exchanges the data that supervisors share, such as the maintenance lock.
+//! `runtime::shared_documents` exchanges the data that supervisors share, such as the maintenance lock.
 //!
 //! Effects: TCP connections; reads a file of the controller, the broker's properties, and the release of this node.
 

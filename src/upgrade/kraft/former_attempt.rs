@@ -1,4 +1,4 @@
-//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::share` calls it
+//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::shared_documents` calls it
 //! before the next attempt copies the metadata. Controllers of a new attempt must start on empty disks: with old data
 //! they delete topics that they do not know (`upgrade::kraft::proofs`).
 //!

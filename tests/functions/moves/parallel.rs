@@ -1,6 +1,6 @@
 //! Moves that join the batch, start and end while others run.
 
-use kafka_node::membership::moves::{Pace, Scope};
+use kafka_node::membership::moves::{RoundTiming, Scope};
 
 use super::*;
 
@@ -243,8 +243,9 @@ fn moves_run_together_only_if_they_fit_into_each_directory_that_kafka_may_pick()
 
 #[test]
 fn all_topics_are_read_at_once_for_an_idle_broker_but_never_most_of_the_time() {
-    let (mut world, mut pace) = (World::new(6, 1000 * MIB), Pace::default());
-    let scope = |pace: &Pace, world: &World, second| pace.scope(at(second), Some(at(0)), Mode::Run, &world.moving);
+    let (mut world, mut pace) = (World::new(6, 1000 * MIB), RoundTiming::default());
+    let scope =
+        |pace: &RoundTiming, world: &World, second| pace.scope(at(second), Some(at(0)), Mode::Run, &world.moving);
     assert_eq!(scope(&pace, &world, 0), Scope::Whole);
     world.start();
     pace.has_looked(Scope::Whole, at(0), at(1));

@@ -1,10 +1,10 @@
 //! What each effect of a worker or a command does to the model. Their order is that of the product.
 
 use kafka_node_core::apply::begin::Planner;
+use kafka_node_core::apply::cluster_facts::ClusterFacts;
 use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED};
 use kafka_node_core::apply::planning::{self, Known, Planned};
 use kafka_node_core::apply::report::NodeReport;
-use kafka_node_core::apply::seen::Seen;
 use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::tasks::{Action, kept_directory};
 use kafka_node_core::apply::worker::Site;
@@ -193,7 +193,7 @@ impl World {
         let up = || (0..self.machines.len()).filter(|node| self.cluster.nodes[*node].is_up);
         let brokers = up().map(crate::broker_id).filter(|it| self.cluster.is_up(*it)).map(|it| (it, String::new()));
         let supervisors = up().map(|node| name(node).to_string()).collect();
-        let seen = Seen { brokers: brokers.collect(), supervisors, ..Seen::default() };
+        let seen = ClusterFacts { brokers: brokers.collect(), supervisors, ..ClusterFacts::default() };
         let known = Known { reports, quorum, layout: Ok(observed.layout), running, doc, seen };
         let planned = (self.decisions.plan)(&self.config, request, &known)?;
         let stages: Vec<Stage> = planned.stages.iter().map(|(stage, _)| stage.clone()).collect();

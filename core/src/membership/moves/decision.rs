@@ -14,13 +14,13 @@ use crate::workflow::Round;
 
 use super::batch::{MOST_MOVES, MOST_MOVES_OF_0_3, Phase, keep_room, set, strays};
 use super::hindrance::Cause;
-use super::pace::{BETWEEN_PLANS, BETWEEN_WRITES};
 use super::portion::{next_portion, portion};
+use super::round_timing::{BETWEEN_PLANS, BETWEEN_WRITES};
 use super::selection::{Load, choose, layout_after};
-use super::settings::{
+use super::state::Freed;
+use super::throttles::{
     Wanted, alterations, are_set, claim, cordons, is_cordoned, is_held_back, record_size, requests, throttles,
 };
-use super::state::Freed;
 use super::{Key, Moving, Observed, PartitionId, Scope, Transfer, Values};
 
 /// Elections take place a few at a time, so their number limits the length of a round.

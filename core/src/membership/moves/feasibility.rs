@@ -9,7 +9,7 @@ use crate::model::settings::{Alteration, Resource};
 
 use super::batch::Phase;
 use super::hindrance::Cause;
-use super::settings::{claim, throttles};
+use super::throttles::{claim, throttles};
 use super::{Key, Moving, Observed, Transfer, Values};
 
 /// The number of topics that a sentence names.

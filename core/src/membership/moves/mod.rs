@@ -8,23 +8,23 @@ mod congestion;
 mod decision;
 mod feasibility;
 mod hindrance;
-mod pace;
 mod portion;
 mod progress;
+mod round_timing;
 mod selection;
-mod settings;
 mod stalls;
 mod state;
+mod throttles;
 
 pub use batch::{Transfer, running};
 pub use decision::{Decision, Effect, Mode, decide};
 pub(crate) use feasibility::named;
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
-pub use pace::{Pace, Scope};
 pub use progress::Meter;
-pub use settings::{Key, Saved, Values};
+pub use round_timing::{RoundTiming, Scope};
 pub use stalls::Stalls;
 pub use state::{Memory, Moving, Observed};
+pub use throttles::{Key, Saved, Values};
 
 pub use crate::model::PartitionId;
 pub use crate::workflow::Round;

@@ -8,7 +8,7 @@ use crate::model::BrokerId;
 
 use super::batch::MOST_MOVES;
 use super::congestion::Congestion;
-use super::settings::record_size;
+use super::throttles::record_size;
 use super::{Observed, Transfer};
 
 /// The bytes of the shared document for the moves, and for the records of their topics without the operator's lists.

@@ -31,13 +31,13 @@ pub enum Scope {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Pace {
+pub struct RoundTiming {
     /// When all topics had last been read, and how long that took.
     plan: Option<(Moment, Duration)>,
     is_slow: bool,
 }
 
-impl Pace {
+impl RoundTiming {
     /// `written` is the time of this process's last write of the document.
     pub fn scope(&self, now: Moment, written: Option<Moment>, mode: Mode, moving: &Moving) -> Scope {
         let wait = match moving.memory.freed {

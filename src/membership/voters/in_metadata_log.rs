@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kafka_node_core::membership::voters::logged::{self, LoggedVoter};
+use kafka_node_core::membership::voters::in_metadata_log::{self, LoggedVoter};
 
 use crate::checks::preflight::{METADATA_LOG, resolve};
 use crate::config::Config;
@@ -29,7 +29,7 @@ pub(crate) fn obstacles(config: &Config) -> Vec<WaitReason> {
             endpoint: endpoint.map(|it| (it.host.to_string(), it.port)),
         }
     });
-    logged::obstacles(config, &voters.collect::<Vec<_>>(), directory::read(config), is_same_host)
+    in_metadata_log::obstacles(config, &voters.collect::<Vec<_>>(), directory::read(config), is_same_host)
 }
 
 fn is_same_host(one: &str, other: &str) -> bool {

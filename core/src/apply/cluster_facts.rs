@@ -8,7 +8,7 @@ use crate::model::BrokerId;
 use crate::model::settings::{Levels, Settings};
 
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct ClusterFacts {
     /// The live brokers and their addresses, also those without an entry.
     pub brokers: BTreeMap<BrokerId, String>,
     /// The nodes whose supervisors run, also those without an entry.
