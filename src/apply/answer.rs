@@ -16,8 +16,8 @@ use crate::checks::{
     DATA_LOG_DIR, DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey,
 };
 use crate::client::connection::dial::{self, NoConnection};
-use crate::cluster::watch::questions::ask_directly;
-use crate::cluster::watch::security_phase::with_all_ports;
+use crate::cluster::preconditions::questions::ask_directly;
+use crate::cluster::preconditions::security_phase::with_all_ports;
 use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
 use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};

@@ -425,7 +425,7 @@ fn kraft_defects(
     };
     // In a dynamic quorum a new directory has no vote.
     let lost = (is_lost && !is_dynamic && changed.is_none() && copy.exists()).then_some(copy);
-    // Kafka exits at a log in another log directory. `cluster::watch::empty_member` decides about one in another place,
+    // Kafka exits at a log in another log directory. `cluster::preconditions::empty_member` decides about one in another place,
     // unless the controller is held back anyway: then the advice must not be to start without it.
     let elsewhere = identity.filter(|_| changed.is_none()).and_then(|_| metadata_log_elsewhere(config));
     let elsewhere =

@@ -9,12 +9,12 @@
 
 use crate::apply::{self, document::ApplyDoc};
 use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::safety::election::elect_preferred;
 use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::snapshot::check_failover;
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
-use crate::cluster::watch::questions::ask_directly;
 use crate::config::Config;
 use crate::inspection;
 use crate::machine::disks;

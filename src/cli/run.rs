@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight, unread_secret};
-use crate::cluster::watch::security_phase;
+use crate::cluster::preconditions::security_phase;
 use crate::config::{Config, Origin};
 use crate::jvm::former::Record;
 use crate::jvm::next_settings::Occasion;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::checks::{Finding, Weight, service_user, survey};
-use crate::cluster::watch::security_phase::with_all_ports;
+use crate::cluster::preconditions::security_phase::with_all_ports;
 use crate::config::{self, Config, Source};
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::node_release::chosen_release;

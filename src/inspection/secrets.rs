@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::checks::survey::closed_to;
 use crate::checks::{Finding, Weight};
-use crate::cluster::watch::logins::{self, Keytab};
+use crate::cluster::preconditions::logins::{self, Keytab};
 use crate::config::Config;
 use crate::machine::host::as_root;
 use crate::model::Role;

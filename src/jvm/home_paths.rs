@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::{UsedPath, used_paths};
-use crate::cluster::watch::logins::keytabs;
+use crate::cluster::preconditions::logins::keytabs;
 use crate::config::Config;
 use crate::machine::host::HostRoot;
 use crate::security::providers::provided;

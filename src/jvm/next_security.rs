@@ -6,7 +6,7 @@
 use std::cell::LazyCell;
 
 use crate::checks::{Finding, Weight, data_directories, identity_file};
-use crate::cluster::watch::questions::{Answer, Ask, Question};
+use crate::cluster::preconditions::questions::{Answer, Ask, Question};
 use crate::config::Running;
 use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec};

@@ -6,9 +6,9 @@
 use std::path::PathBuf;
 
 use crate::checks::{Finding, MOVED_CONTROLLER, Weight, preflight};
-use crate::cluster::watch::logins::check_logins;
-use crate::cluster::watch::questions::Ask;
-use crate::cluster::watch::{key_stores, removed_directories};
+use crate::cluster::preconditions::logins::check_logins;
+use crate::cluster::preconditions::questions::Ask;
+use crate::cluster::preconditions::{key_stores, removed_directories};
 use crate::config::Config;
 use crate::plan::{HostFacts, Plan};
 

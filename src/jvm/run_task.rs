@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::checks::{preflight, spec_for_start, tmpdir_option};
-use crate::cluster::watch::removed_directories;
+use crate::cluster::preconditions::removed_directories;
 use crate::logs::entries::Journal;
 use crate::logs::{Framer, Losses, TruncationWatch};
 use crate::machine::host::HostRoot;

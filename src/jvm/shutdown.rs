@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
-use crate::cluster::watch::key_stores::controller_store_problem;
+use crate::cluster::preconditions::key_stores::controller_store_problem;
 use crate::config::{Config, Property};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;

@@ -1,6 +1,6 @@
 //! The file in `state_dir` with this node's phase on the way to a secured cluster. `config::security` has its meaning.
 //!
-//! A new node gets the file at its first start (`cluster::watch::security_phase`). One that has run without it stays open
+//! A new node gets the file at its first start (`cluster::preconditions::security_phase`). One that has run without it stays open
 //! until `kafka-node apply`, because the other nodes and the clients could not reach it.
 //!
 //! Effects: reads and writes the file; reads the secrets of the bundle.

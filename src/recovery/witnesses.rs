@@ -1,5 +1,5 @@
 //! Asks the nodes with a broker whether a quorum that is about to form would lack something that they have.
-//! `cluster::watch::empty_member` calls it, and `members` decides.
+//! `cluster::preconditions::empty_member` calls it, and `members` decides.
 //!
 //! Effects: through `survey`, reads this node's disks and asks the other nodes.
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::watch::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
+use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};

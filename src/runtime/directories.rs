@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use crate::checks::{offline_directories, preflight};
 use crate::client::kafka::prober::BrokerProber;
-use crate::cluster::watch::removed_directories::{others_are_in_sync, record_offline};
+use crate::cluster::preconditions::removed_directories::{others_are_in_sync, record_offline};
 use crate::logs::entries::Journal;
 use crate::machine::background;
 use crate::model::{Priority, Role, RunId, WaitReason};

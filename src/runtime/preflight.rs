@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::checks::{self, Finding, preflight};
-use crate::cluster::watch::empty_member::{Admission, EmptyMember, Format};
-use crate::cluster::watch::removed_directories;
+use crate::cluster::preconditions::empty_member::{Admission, EmptyMember, Format};
+use crate::cluster::preconditions::removed_directories;
 use crate::jvm::started;
 use crate::logs::entries::Journal;
 use crate::membership::had_replicas;

@@ -1,5 +1,5 @@
 //! Reads Java's JAAS configurations: a property such as `sasl.jaas.config`, or a file with several sections. `access`
-//! and `session` take a login from them, and `cluster::watch::logins` asks whether Java accepts them.
+//! and `session` take a login from them, and `cluster::preconditions::logins` asks whether Java accepts them.
 //!
 //! The JDK reads the file and Kafka reads the property, each with a `StreamTokenizer`. A login is also taken from a
 //! text that they refuse: only kafka-node reads `client.properties_file`, and a running JVM keeps what it has read.

@@ -206,7 +206,7 @@ fn acl_without_login(config: &Config, broker: &JvmSettings) -> Option<Mistake> {
         return None;
     }
     let has_option = |part: &str| config.kafka.jvm_options.iter().any(|option| option.text.contains(part));
-    // `cluster::watch::logins` reports a file that is missing or invalid.
+    // `cluster::preconditions::logins` reports a file that is missing or invalid.
     let has_login = match &broker.jaas_file {
         Some(_) => broker.has_zookeeper_login()?,
         None => has_option("java.security.auth.login.config"),

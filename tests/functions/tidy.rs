@@ -24,6 +24,7 @@ const FOLDERS: &[&str] = &[
     "cluster/store",
     "recovery",
     "cluster/watch",
+    "cluster/preconditions",
     "cluster/safety",
     "jvm",
     "report",

@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::Command;
 
-use kafka_node::cluster::watch::logins::{check_logins, problems};
+use kafka_node::cluster::preconditions::logins::{check_logins, problems};
 use kafka_node::config::{self, Config};
 use kafka_node::model::Role;
 use kafka_node::security::jaas::{JaasFile, Login, property_login};

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use kafka_node::client::connection::connector::Connector;
 use kafka_node::client::kafka::broker::KafkaErrorKind;
+use kafka_node::cluster::preconditions::key_stores::check_key_stores;
 use kafka_node::cluster::watch::certificates::examine;
-use kafka_node::cluster::watch::key_stores::check_key_stores;
 use kafka_node::config::{self, Config};
 use kafka_node::plan::properties;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use kafka_node::checks::{Finding, Weight};
-use kafka_node::cluster::watch::questions::ask_directly;
+use kafka_node::cluster::preconditions::questions::ask_directly;
 use kafka_node::jvm::next_settings::{Occasion, judge_settings};
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::plan::make;

@@ -1,6 +1,6 @@
 //! Decides whether a directory that was removed from `[kafka] log_dirs` stays in `log.dirs`. Without it, the broker
 //! creates its partitions again, empty. If the broker is still in their ISR, as after a power cut of all nodes, it can
-//! lead them, and the other replicas truncate their logs. `cluster::watch::removed_directories` finds the facts.
+//! lead them, and the other replicas truncate their logs. `cluster::preconditions::removed_directories` finds the facts.
 
 use std::path::PathBuf;
 

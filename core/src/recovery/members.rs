@@ -1,7 +1,7 @@
 //! Decides whether a quorum member may start without data, or with an older copy than a broker's.
 //!
 //! A member without data votes for any candidate, also for one that missed the last changes. And brokers follow
-//! whatever quorum has their cluster id. `cluster::watch::empty_member` collects the facts.
+//! whatever quorum has their cluster id. `cluster::preconditions::empty_member` collects the facts.
 
 use crate::model::Voter;
 

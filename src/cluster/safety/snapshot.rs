@@ -27,10 +27,10 @@ use crate::client::kafka::hidden::hidden;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::requests::{ClusterMetadata, DESCRIBE_CONFIGS, Reason, Reassigning};
 use crate::client::zookeeper::srvr;
+use crate::cluster::preconditions::unlisted::check_listed;
 use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
-use crate::cluster::watch::unlisted::check_listed;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{

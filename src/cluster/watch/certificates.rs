@@ -300,7 +300,7 @@ impl ListenerSettings {
 }
 
 /// The verdict on the configured stores of a listener. Blocks.
-pub(super) fn judge_stores(config: &Config, role: Role, listener: &Listener) -> Verdict {
+pub(crate) fn judge_stores(config: &Config, role: Role, listener: &Listener) -> Verdict {
     ListenerSettings::of(config, role, listener.clone()).judge(None).0
 }
 

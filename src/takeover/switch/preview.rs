@@ -5,8 +5,8 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use crate::checks::{Finding, Weight, service_user, survey};
+use crate::cluster::preconditions::logins::keytabs;
 use crate::cluster::store::CLUSTER_TIMEOUT;
-use crate::cluster::watch::logins::keytabs;
 use crate::config::Config;
 use crate::inspection::node::{access, examine};
 use crate::jvm::next_settings::judge_options;

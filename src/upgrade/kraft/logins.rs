@@ -3,7 +3,7 @@
 //!
 //! Effects: through `security` and `machine`, which read the configuration, JAAS files, key stores and the host.
 
-use crate::cluster::watch::key_stores::controller_store_problem;
+use crate::cluster::preconditions::key_stores::controller_store_problem;
 use crate::config::{Config, Node, pairs, why_unread};
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;

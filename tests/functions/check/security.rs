@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use kafka_node::checks::sorted;
-use kafka_node::cluster::watch::questions::{Answer, Ask};
+use kafka_node::cluster::preconditions::questions::{Answer, Ask};
 use kafka_node::config::security::{KAFKA_LOGIN, STORE_PASSWORD, SecurityPhase};
 use kafka_node::config::{Config, Running, Source, StartedWith, load};
 use kafka_node::jvm::next_security::judge_security;

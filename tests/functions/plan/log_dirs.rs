@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kafka_node::cluster::watch::removed_directories::{record_offline, with_kept};
+use kafka_node::cluster::preconditions::removed_directories::{record_offline, with_kept};
 use kafka_node::plan::log_dirs::{Removed, for_start};
 use kafka_node::plan::{HostFacts, Java, KafkaInstall, make};
 

@@ -3,8 +3,8 @@
 use std::fs;
 
 use kafka_node::checks::Weight;
-use kafka_node::cluster::watch::questions::ask_directly;
-use kafka_node::cluster::watch::removed_directories::finding;
+use kafka_node::cluster::preconditions::questions::ask_directly;
+use kafka_node::cluster::preconditions::removed_directories::finding;
 use kafka_node::config;
 use zookeeper_client::{Acls, CreateMode};
 

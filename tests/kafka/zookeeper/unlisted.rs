@@ -1,7 +1,7 @@
 //! Metadata that lacks what ZooKeeper has, as a broker's does right after a power cut.
 
 use kafka_node::client::kafka::requests::{ClusterMetadata, Topic};
-use kafka_node::cluster::watch::unlisted::check_listed;
+use kafka_node::cluster::preconditions::unlisted::check_listed;
 use zookeeper_client::{Acls, CreateMode};
 
 use super::ensemble::{LIMIT, Room};

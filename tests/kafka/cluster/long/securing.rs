@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use kafka_node::cluster::watch::security_phase;
+use kafka_node::cluster::preconditions::security_phase;
 use kafka_node::config::security::SecurityPhase;
 use serde_json::Value;
 use zookeeper_client::{Acls, Client, CreateMode, Error};

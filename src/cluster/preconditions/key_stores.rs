@@ -6,12 +6,11 @@
 //!
 //! Effects: through `certificates` and `security`, which read the stores and the files of config providers.
 
+use crate::cluster::watch::certificates::{judge_stores, tls_listeners};
 use crate::config::Config;
 use crate::security::access::AccessError;
 use crate::security::listener_stores::Harm;
 use crate::security::providers::provided;
-
-use super::certificates::{judge_stores, tls_listeners};
 
 /// Fails with the reason why the node must not be restarted. Blocks.
 pub fn check_key_stores(config: &Config) -> Result<(), String> {

@@ -12,7 +12,7 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::requests::{ClusterMetadata, Reason};
 use crate::client::zookeeper::session::ZooKeeperSession;
-use crate::cluster::watch::unlisted::check_listed;
+use crate::cluster::preconditions::unlisted::check_listed;
 use crate::config::Config;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
