@@ -21,12 +21,15 @@ pub mod preflight;
 mod release;
 mod rights;
 mod sandbox;
+mod services;
 pub mod settings;
 mod start;
 mod strays;
 pub mod survey;
+mod topics;
 mod unit;
 pub(crate) mod used_paths;
+mod versions;
 mod voters;
 
 use std::cmp::Reverse;
@@ -46,7 +49,6 @@ pub(crate) use data::{
 pub use facts::*;
 pub use guard::{Guard, Hold, Override, Proof, name_overrides};
 pub(crate) use identity::{identity_file, is_blank};
-pub(crate) use machine::option_findings;
 pub(crate) use native::{native_libraries, tmpdir_option};
 pub use network::binds;
 pub(crate) use network::{LOOPBACK_CODE, is_localhost};
@@ -54,6 +56,7 @@ pub use plugins::missing_classes;
 pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
+pub(crate) use services::option_findings;
 pub use start::{spec_for_start, unread_secret};
 pub(crate) use strays::stray_partitions;
 pub(crate) use unit::service_user;
@@ -173,7 +176,7 @@ pub fn sorted(found: Vec<Finding>) -> Vec<Finding> {
 pub fn judge(plan: &Plan, role: Role, facts: &ServiceFacts) -> Vec<Finding> {
     let Some(service) = plan.service(role) else { return Vec::new() };
     let mut found = Findings::default();
-    machine::heaps_and_paths(plan, role, &mut found);
+    services::heaps_and_paths(plan, role, &mut found);
     network::ports(plan.config_of(service.role()), service, facts, &mut found);
     guard::ignore(&facts.ignored, &mut found.0);
     data::directories(plan, role, facts, &mut found);
@@ -204,7 +207,7 @@ pub fn outcome(findings: &[Finding]) -> PreflightOutcome {
 pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     let unit = UnitSettings::read(&survey.unit);
     let mut found = Findings(judge_services(plan, &survey.services));
-    machine::service_warnings(plan, survey, &mut found);
+    services::service_warnings(plan, survey, &mut found);
     note_missing_permissions(plan, survey, &mut found.0);
     name_overrides(&plan.config.paths.runtime_dir, &mut found.0);
     machine::judge(plan, survey, unit.as_ref(), &mut found);
@@ -213,9 +216,9 @@ pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     rights::judge(plan, &mut found);
     unit::judge(plan, survey, unit.as_ref(), &mut found);
     found.0.extend(forbidden_paths(&plan.config, &survey.unit, &survey.unit_facts));
-    machine::topics(survey, &mut found);
-    machine::min_insync(plan, survey, &mut found);
-    machine::versions(plan, &mut found);
+    topics::topics(survey, &mut found);
+    topics::min_insync(plan, survey, &mut found);
+    versions::versions(plan, &mut found);
     sorted(found.0)
 }
 

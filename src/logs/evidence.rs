@@ -26,7 +26,7 @@ use serde::Deserialize;
 
 use crate::model::{Evidence, Priority, Role, SessionId, Signature};
 
-use super::{java, lines};
+use super::{head, java};
 
 /// How many lines before the exit can still explain it. A broker that gives up prints about 100 lines during its
 /// shutdown, and four for each of the 50 partitions of its two coordinators.
@@ -141,11 +141,8 @@ impl EvidenceWatch {
         }
         let begins = |texts: &[&[u8]]| texts.iter().any(|text| line.starts_with(text));
         let is_jvm_line = begins(&JVM_LINE);
-        let level = if begins(&JVM_OUTPUT) {
-            Some(Priority::Error)
-        } else {
-            lines::stated_level(line).filter(|_| !is_jvm_line)
-        };
+        let level =
+            if begins(&JVM_OUTPUT) { Some(Priority::Error) } else { head::stated_level(line).filter(|_| !is_jvm_line) };
         self.records = self.records.saturating_add(u64::from(is_jvm_line || level.is_some()));
         if let Some(level) = level {
             self.level = level;

@@ -16,8 +16,8 @@ use std::time::Duration;
 use crate::model::Priority;
 use crate::plan::log4j::{FIELD, RECORD};
 
+use super::head::{self, Framed};
 use super::java;
-use super::lines::{self, Framed};
 use super::partial_record::{Mask, PartialRecord, RecordShape};
 use super::record::LogRecord;
 
@@ -76,7 +76,7 @@ impl Framer {
 
     pub fn line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
         self.quiet_calls = 0;
-        match lines::framed(line) {
+        match head::framed(line) {
             Some(head) => self.framed_head(line, &head, out),
             None => self.other_line(line, out),
         }
@@ -204,7 +204,7 @@ impl Framer {
     fn belongs_to_block(&self, line: &[u8]) -> bool {
         match self.jvm_block.shape {
             RecordShape::Fatal => line.first() == Some(&b'#'),
-            RecordShape::Dump => !lines::is_bare_date(line),
+            RecordShape::Dump => !head::is_bare_date(line),
             _ => true,
         }
     }
@@ -219,7 +219,7 @@ impl Framer {
         self.close_block(out);
         self.jvm_block = PartialRecord::new(shape, priority);
         let begins_the_block =
-            |above: &&[u8]| if shape == RecordShape::Dump { lines::is_bare_date(above) } else { *above == b"#" };
+            |above: &&[u8]| if shape == RecordShape::Dump { head::is_bare_date(above) } else { *above == b"#" };
         if let Some(above) = self.record.only_line().filter(begins_the_block) {
             self.jvm_block.push(above);
             self.record = PartialRecord::default();
@@ -234,9 +234,9 @@ impl Framer {
 
     fn block_line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
         // Another thread still logs in another layout. Its line becomes a record of its own, and the dump continues.
-        if let Some(head) = lines::stock(line) {
+        if let Some(head) = head::stock(line) {
             let body = line.get(head.body..).unwrap_or_default();
-            let (message, logger) = lines::tail(body).filter(|_| head.body > 0).unwrap_or((body, &[]));
+            let (message, logger) = head::tail(body).filter(|_| head.body > 0).unwrap_or((body, &[]));
             let record = LogRecord::plain(head.priority, self.mask.apply(message));
             return out.record(&LogRecord { time: head.time, logger, ..record });
         }
@@ -250,7 +250,7 @@ impl Framer {
     /// Handles a line while no record of our layout is open. The caller has already handled lines that the JVM may
     /// print anywhere.
     fn plain_line(&mut self, line: &[u8], out: &mut impl RecordHandler) {
-        if let Some(head) = lines::stock(line) {
+        if let Some(head) = head::stock(line) {
             self.close_record(out);
             self.record = PartialRecord::stock(line, &head);
             return;

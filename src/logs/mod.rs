@@ -1,6 +1,7 @@
 //! From the bytes that a JVM writes to entries in journald.
 //!
-//! `lines` splits the bytes into lines, `framing` joins lines into records, `flow` keeps as many records as journald
+//! `lines` splits the bytes into lines, `head` reads their level and time,
+//! `framing` joins lines into records, `flow` keeps as many records as journald
 //! accepts, and `log` writes them on a thread of its own. `evidence` and `signatures.toml` determine what the output
 //! says about an exit, and `truncation` finds the `losses` of acknowledged records in it. `jvm::reader` supplies the
 //! bytes. The texts that kafka-node itself reports are in `model`.
@@ -13,6 +14,7 @@ pub(crate) mod events;
 mod evidence;
 mod flow;
 mod framing;
+mod head;
 mod java;
 mod journal;
 mod lines;

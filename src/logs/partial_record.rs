@@ -14,8 +14,8 @@ use crate::model::Priority;
 use crate::plan::log4j::{FIELD, RECORD};
 
 use super::framing::{RECORD_CAP, RecordHandler};
+use super::head::{self, CONTINUED, Stock};
 use super::java;
-use super::lines::{self, CONTINUED, Stock};
 use super::record::LogRecord;
 
 /// The kind of a record. It determines which lines belong to the record.
@@ -146,7 +146,7 @@ impl PartialRecord {
         if self.shape == RecordShape::Stock
             && !self.head.is_empty()
             && self.logger.is_empty()
-            && let Some((message, logger)) = lines::tail(text)
+            && let Some((message, logger)) = head::tail(text)
         {
             self.logger.extend_from_slice(logger);
             self.tail = Some(self.text.len() + message.len()..self.text.len() + text.len());

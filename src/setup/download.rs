@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use crate::config::is_url;
 use crate::machine::programs::{Programs, find};
 
-use super::release::{MAX_BYTES, archive, check_gzip, checksum, sha512};
+use super::archive::{MAX_BYTES, archive, check_gzip, checksum, sha512};
 
 pub(super) const NO_CURL: &str = "curl is not installed: install it, or give the archive to --kafka";
 /// A file with a checksum has 200 bytes, but an error page in its place is longer.

@@ -9,10 +9,12 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod archive;
 mod bundle;
 mod cluster_id;
 mod download;
 mod firewall;
+mod home_link;
 mod hosts;
 mod init;
 mod package;
@@ -38,13 +40,13 @@ use crate::machine::programs::Programs;
 use crate::model::Version;
 use crate::plan::separate_metadata_dir;
 
+pub(crate) use archive::checksum;
 pub(crate) use cluster_id::random_id;
 pub use cluster_id::{IdOffer, offer_id};
 pub use download::Download;
 pub(crate) use download::named_version;
 pub(crate) use init::write_new_cluster;
 pub(crate) use package::own_program;
-pub(crate) use release::checksum;
 pub(crate) use step::quoted;
 pub use step::{Outcome, SetupStep, State};
 

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 use crate::machine::atomic_write::{Durability, edit_whole, write_whole};
 
-use super::{Download, Machine, release};
+use super::{Download, Machine, archive};
 
 /// The state of a step before the setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -214,7 +214,7 @@ impl Machine<'_> {
             Action::Run(argv) => {
                 self.programs.stdout_of(&argv.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
             }
-            Action::Compare(archive, expected) => match release::sha512(archive, self.programs)? == *expected {
+            Action::Compare(archive, expected) => match archive::sha512(archive, self.programs)? == *expected {
                 true => Ok(()),
                 false => Err(format!("{} has changed since setup checked it", archive.display())),
             },

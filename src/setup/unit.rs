@@ -27,6 +27,7 @@ use crate::plan::firewall::Unattended;
 use crate::workflow::setup::{NodeSetup, SWITCHED_OFF, UnitReply, UnitRequest};
 
 use super::download::Download;
+use super::home_link;
 use super::step::Action;
 use super::{Machine, Request, SetupStep, State, is_without_zookeeper, release, root_only, will_migrate};
 
@@ -270,7 +271,7 @@ impl Machine<'_> {
         if release_in(&self.root.at(&target)).as_deref() != Some(version) {
             return Err(format!("{} does not contain Kafka {version}", target.display()));
         }
-        match release::relink(self, version, &[]) {
+        match home_link::relink(self, version, &[]) {
             Some(SetupStep { state: State::Change, actions, .. }) => {
                 Ok(Some(step(format!("link {} to Kafka {version}", home.display()), actions)))
             }
@@ -284,7 +285,7 @@ impl Machine<'_> {
     fn may_link(&self, version: &str) -> Result<(), String> {
         let home = &self.config.kafka.home;
         root_only::require(self.root, home.parent().unwrap_or(home))?;
-        if !self.root.at(home).is_symlink() || !release::is_apaches(self) {
+        if !self.root.at(home).is_symlink() || !home_link::is_apaches(self) {
             return Err(format!("{} is no link to a release of Apache Kafka", home.display()));
         }
         if let Some((used, _)) = written_paths_in_home(self.root, self.config).first() {

@@ -2,7 +2,7 @@
 //! last fault.
 
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
-use kafka_node_core::cluster::safety::verdict;
+use kafka_node_core::cluster::safety::roll_order;
 use kafka_node_core::model::{Role, RollVerb, SessionId, StopCause};
 use kafka_node_core::supervisor::Event;
 
@@ -97,7 +97,7 @@ impl World {
         }
         let (id, all) = (format!("roll{}", self.store.zxid), 0..self.nodes.len());
         let names: Vec<_> = all.clone().map(name).collect();
-        let order = verdict::order(&self.cluster_view(0), &names).into_iter().map(|(node, _)| node).collect();
+        let order = roll_order::order(&self.cluster_view(0), &names).into_iter().map(|(node, _)| node).collect();
         let choices = [None, Some(Role::Kafka), Some(self.schedule.quorum)];
         let only = choices[(self.now / MS % 3) as usize].filter(|_| verb == RollVerb::Restart);
         let services: Vec<_> = names.iter().map(|name| (name.clone(), only.into_iter().collect())).collect();

@@ -1,6 +1,6 @@
 //! The order of the nodes in a roll.
 
-use kafka_node::cluster::safety::verdict::order;
+use kafka_node::cluster::safety::roll_order::order;
 use kafka_node::model::NodeName;
 
 use super::written::{name, read};

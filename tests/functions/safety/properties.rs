@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kafka_node::cluster::safety::roll_order::order;
 use kafka_node::cluster::safety::verdict::{
-    ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen, judge, order, outcome_from_json,
+    ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen, judge, outcome_from_json,
 };
 use kafka_node::model::{BrokerId, NodeName, PartitionSeen, QuorumRole};
 use proptest::prelude::*;
