@@ -323,7 +323,7 @@ fn applies(rule: &str, source: &Source) -> bool {
 
 #[test]
 fn every_file_follows_the_rules() {
-    let all: Vec<Source> = ["core/src", "src", "tests"].into_iter().flat_map(sources).collect();
+    let all: Vec<Source> = ["core/src", "core/tests", "src", "tests"].into_iter().flat_map(sources).collect();
     assert!(all.len() > 20, "only {} files were found", all.len());
     let mut report = String::new();
     for (rule, judge) in RULES {

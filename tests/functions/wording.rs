@@ -8,7 +8,7 @@ use kafka_node::model::{
     SessionId, WaitReason, WatchdogOff, reason_line, with_state,
 };
 
-use super::codes::codes_of;
+use super::codes_in_source::codes_of;
 
 /// Every reason, in a cluster whose quorum members have this role.
 fn reasons(role: Role) -> Vec<WaitReason> {

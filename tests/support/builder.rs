@@ -1,8 +1,8 @@
 //! Configurations from texts, and hand-written facts: a typical three-node cluster, and small changes to it. The file
 //! format has its own tests.
 
-use kafka_node::config::{self, Config, JvmOption, Property};
-use kafka_node::plan::{HostFacts, Java, KafkaInstall};
+use kafka_node_core::config::{self, Config, JvmOption, Property};
+use kafka_node_core::plan::{HostFacts, Java, KafkaInstall};
 
 pub const GIB: u64 = 1 << 30;
 pub const MIB: u64 = 1 << 20;

@@ -75,7 +75,7 @@ pub struct BrokerProtocol {
 type Line = [u32; 2];
 
 /// The highest versions of Fetch and LeaderAndIsr, with the first and the last release that has them.
-/// `tests/functions/upgrade/releases.tsv` has the figures of each release.
+/// `core/tests/decisions/upgrade/releases.tsv` has the figures of each release.
 const RELEASES_BY_REQUESTS: [((i16, i16), Line, Line); 9] = [
     ((11, 4), [2, 6], [2, 6]),
     ((12, 4), [2, 7], [2, 7]),

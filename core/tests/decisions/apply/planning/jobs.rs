@@ -1,0 +1,124 @@
+//! What a job plans, notes and refuses.
+
+use kafka_node_core::membership::placement::{Goal, Job, MinInsync};
+
+use super::*;
+
+impl Case {
+    fn job(mut self, job: Job) -> Case {
+        self.request.job = Some(job);
+        self
+    }
+
+    fn raise(self, factor: usize, topics: &[&str]) -> Case {
+        self.job(Job::Raise { factor, topics: topics.iter().map(|it| (*it).to_owned()).collect() })
+    }
+
+    /// `least` is `None` if it could not be read.
+    fn min_insync(self, is_capped: bool, least: Option<usize>) -> Case {
+        let topics = least.map(|least| ("orders".to_owned(), least)).into_iter().collect();
+        self.with(|known| known.layout.as_mut().expect("a layout").min_insync = MinInsync { is_capped, topics })
+    }
+
+    fn partitions(self, edit: impl Fn(&mut Partition)) -> Case {
+        self.with(|known| known.layout.iter_mut().flat_map(|it| &mut it.partitions).for_each(edit))
+    }
+
+    /// Twelve partitions with one replica each. All but two are on broker 1.
+    fn lopsided(self) -> Case {
+        self.partitions(|it| {
+            let id = BrokerId(if it.index < 2 { it.index + 2 } else { 1 });
+            (it.replicas, it.in_sync, it.leader) = (vec![id], vec![id], Some(id));
+        })
+    }
+
+    #[track_caller]
+    fn goal(&self) -> Goal {
+        let Stage::Move { goal } = self.planned().stages.remove(0).0 else { panic!("no moves") };
+        goal
+    }
+
+    /// The notes, and then each stage with its reason.
+    #[track_caller]
+    fn shown(&self) -> Vec<String> {
+        let Planned { stages, notes, .. } = self.planned();
+        notes.into_iter().chain(stages.iter().map(|(stage, reason)| format!("{stage}\n{reason}"))).collect()
+    }
+}
+
+#[test]
+fn the_replication_factor_is_raised_but_never_lowered() {
+    let raised = "raise the replication factor to 3\ntopics: orders\npartitions: 12, to copy: 1200 MB";
+    assert_eq!(three_nodes().raise(3, &[]).shown(), [raised]);
+    assert_eq!(after_n4_has_left().raise(3, &["orders"]).shown(), [raised]);
+    assert_eq!(three_nodes().raise(2, &[]).shown(), NOTHING);
+    assert_eq!(
+        three_nodes().raise(1, &["orders"]).shown(),
+        ["these topics keep their higher replication factor: orders"]
+    );
+}
+
+#[test]
+fn a_job_that_cannot_be_done_is_refused() {
+    three_nodes().raise(3, &["orders", "ordres"]).is_refused("no such topic: ordres");
+    after_n4_has_left().raise(4, &[]).is_refused("needs 4 brokers, but the cluster has 3");
+    for job in [Job::Balance, Job::Raise { factor: 3, topics: Vec::new() }] {
+        for case in [three_nodes().edited(), leaving_broker(), new_broker()] {
+            case.job(job.clone()).is_refused("the configuration is not applied yet");
+        }
+        let refusals = |case: Case| plan(&case.config, &case.request, &case.known).unwrap_err();
+        assert!(refusals(three_nodes().broker_down(3).job(job.clone()))[0].contains("the broker of n3 does not run"));
+        let mut aborted = change(&[Stage::DynamicQuorum]);
+        (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+        three_nodes().with(|known| known.doc.change = Some(aborted)).job(job).is_refused("still being cancelled");
+    }
+    three_nodes().with(|known| known.running = with_batch().batch).raise(2, &[]).is_refused("being reassigned");
+}
+
+#[test]
+fn no_copy_blocks_a_partition_through_min_insync_replicas() {
+    let required: [fn() -> Case; 2] = [leaving_broker, || three_nodes().raise(3, &[])];
+    let chosen: [fn() -> Case; 2] = [new_broker, || three_nodes().lopsided().job(Job::Balance)];
+    for case in required {
+        case().min_insync(true, Some(3)).is_refused("--add-config min.insync.replicas=N");
+        assert_eq!(case().min_insync(true, Some(2)).stages(), case().stages());
+    }
+    for case in chosen {
+        let Planned { stages, notes, .. } = case().min_insync(true, Some(3)).planned();
+        assert!(!stages.iter().any(|it| it.0.moves_replicas()), "{stages:?}");
+        assert!(matches!(&notes[..], [it] if it.contains("9 more cannot move: the topic has fewer")), "{notes:?}");
+    }
+    for case in required.into_iter().chain(chosen) {
+        case().min_insync(true, None).is_refused("min.insync.replicas could not be read");
+        assert_eq!(case().min_insync(false, Some(3)).stages(), case().stages());
+    }
+    assert!(three_nodes().raise(3, &[]).min_insync(false, Some(3)).shown()[0].contains("needs all replicas"));
+}
+
+#[test]
+fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
+    assert_eq!(three_nodes().job(Job::Balance).shown(), NOTHING);
+    let gain = "even out the brokers\nbytes on a broker: 100 MB to 1000 MB; afterwards 400 MB to 400 MB\n\
+                leaders on a broker: 1 to 10; afterwards 4 to 4\npartitions: 6, to copy: 600 MB";
+    assert_eq!(three_nodes().lopsided().job(Job::Balance).shown(), [gain]);
+    let emptied = || new_broker().all(|it| it.had_replicas = Some(true));
+    assert_eq!(emptied().raise(3, &[]).goal().spared, [BrokerId(4)]);
+    assert_eq!(emptied().raise(4, &[]).goal().spared, []);
+    let emptied = emptied().job(Job::Balance);
+    assert_eq!(emptied.shown(), ["n4 is left out: it was left empty; to change that: kafka-node apply --fill n4"]);
+    assert!(emptied.planned().left_empty.is_empty());
+    let spared = emptied.with(|known| known.doc.left_empty = vec![BrokerId(4)]);
+    assert_eq!(spared.shown(), ["n4 is left out: it was left empty; to change that: kafka-node apply --fill n4"]);
+    assert_eq!(spared.planned().left_empty, [BrokerId(4)]);
+    let displaced = three_nodes().partitions(|it| it.leader = it.replicas.iter().min().copied()).job(Job::Balance);
+    assert!(displaced.shown()[0].ends_with("0 to 8; afterwards 4 to 4\npartitions: 0, to copy: 0 MB"));
+}
+
+#[test]
+fn a_change_without_moves_does_not_wait_for_the_batch_of_a_job() {
+    let mut aborted = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
+    (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+    let case = || three_nodes().with(|known| known.doc.change = Some(aborted.clone()));
+    assert_eq!(case().stages(), NOTHING);
+    assert_eq!(case().edited().stages(), ["reload n1 n2 n3"]);
+}

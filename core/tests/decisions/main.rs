@@ -1,0 +1,17 @@
+//! The decisions against hand-written facts, snapshots and random inputs. These tests need nothing but cargo, and
+//! compile nothing of `src`.
+
+mod apply;
+#[allow(dead_code)] // each test program needs a part of it
+#[path = "../../../tests/support/builder.rs"]
+mod builder;
+#[path = "../../../tests/support/codes_in_source.rs"]
+mod codes_in_source;
+mod handover;
+mod moves;
+mod placement;
+mod safety;
+mod shared_topic;
+mod states;
+mod upgrade;
+mod upgrade_settings;
