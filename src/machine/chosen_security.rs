@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::config::security::SecurityPhase;
+use crate::config::security::{SecurityPhase, StoredPhase};
 use crate::config::{Config, ConfigError, load_texts};
 use crate::model::Role;
 
@@ -24,7 +24,7 @@ fn file(config: &Config) -> PathBuf {
 }
 
 /// The phase in the file; if that is lost or damaged, the one in which a JVM was last ready (`jvm::former`).
-fn stored(config: &Config) -> Option<SecurityPhase> {
+fn chosen(config: &Config) -> Option<SecurityPhase> {
     let of_record = |role: Role| {
         let record = fs::read(config.paths.state_dir.join(format!("{role}.ready"))).ok()?;
         serde_json::from_value(serde_json::from_slice::<Value>(&record).ok()?.pointer("/texts/security")?.clone()).ok()
@@ -33,23 +33,22 @@ fn stored(config: &Config) -> Option<SecurityPhase> {
     chosen.or_else(|| Role::ALL.into_iter().filter_map(of_record).max())
 }
 
-/// Whether the key is set on a node that has never started a JVM.
-pub fn is_undecided(config: &Config) -> bool {
+fn stored(config: &Config) -> StoredPhase {
     let state_dir = &config.paths.state_dir;
     // kafka-node 0.1 has left only the file of `jvm::run_file`.
     let mut traces =
         Role::ALL.into_iter().map(|role| last_start::file(state_dir, role)).chain([state_dir.join("runs")]);
-    config.security.enabled && !traces.any(|file| file.exists()) && stored(config).is_none()
+    StoredPhase { chosen: chosen(config), has_run: traces.any(|file| file.exists()) }
+}
+
+/// Whether the key is set on a node that has never started a JVM.
+pub fn is_undecided(config: &Config) -> bool {
+    stored(config).is_undecided(config.security.enabled)
 }
 
 /// `files` in the phase of this node.
 pub(super) fn apply(mut files: Config) -> Result<Config, ConfigError> {
-    let phase = match stored(&files) {
-        Some(phase) => phase,
-        None if !files.security.enabled => return Ok(files),
-        None if is_undecided(&files) => SecurityPhase::Closed,
-        None => SecurityPhase::Open,
-    };
+    let Some(phase) = stored(&files).for_loading(files.security.enabled) else { return Ok(files) };
     files.origin.security = Some(phase);
     if phase == files.security.phase { Ok(files) } else { in_phase(&files, phase) }
 }

@@ -67,6 +67,32 @@ impl SecurityPhase {
     }
 }
 
+/// What the `state_dir` of a node says about its phase.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoredPhase {
+    pub chosen: Option<SecurityPhase>,
+    /// The node has started a JVM before.
+    pub has_run: bool,
+}
+
+impl StoredPhase {
+    /// Whether the node has to choose its phase before its first start. `enabled` is the key.
+    pub fn is_undecided(self, enabled: bool) -> bool {
+        enabled && !self.has_run && self.chosen.is_none()
+    }
+
+    /// The phase in which the node loads its files; `None` if it has nothing to do with securing.
+    pub fn for_loading(self, enabled: bool) -> Option<SecurityPhase> {
+        match self.chosen {
+            Some(phase) => Some(phase),
+            None if !enabled => None,
+            // The other nodes and the clients could not reach it in another phase.
+            None if self.has_run => Some(Open),
+            None => Some(Closed),
+        }
+    }
+}
+
 impl fmt::Display for SecurityPhase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)

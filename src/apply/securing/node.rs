@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use kafka_node_core::apply::securing::phases::{self, Choice, LastReady};
+
 use crate::apply::report::NodeReport;
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::NoConnection;
@@ -27,10 +29,8 @@ const ZNODES_LIMIT: Duration = Duration::from_secs(240);
 
 /// Adds the phases of this node to its `report`, and why it cannot be secured. Blocks.
 pub(crate) fn examine(report: &mut NodeReport, files: &Config, running: &Running) {
-    let (chosen, state_dir) = (files.security.phase, &files.paths.state_dir);
-    let outdated = report.restarts.iter().filter_map(|restart| Record::read(state_dir, restart.role));
-    let phases = Vec::from_iter(outdated.map(|record| record.security()));
-    report.security = [Ord::min, Ord::max].map(|pick| phases.iter().copied().fold(chosen, pick));
+    let chosen = files.security.phase;
+    report.security = reported_phases(report, files);
     if !files.security.enabled || files.this_node().leaves || !report.problems.is_empty() {
         return;
     }
@@ -68,13 +68,23 @@ fn rehearse(files: &Config, phase: SecurityPhase) -> Result<(), String> {
     check_next_start(&make(config, facts), ask_directly).map(drop)
 }
 
-/// Stores `phase`, or returns why not. A machine that was replaced during the change has begun in the last phase.
+/// Stores `phase`, or returns why not.
 pub(crate) fn choose(files: &Config, phase: SecurityPhase) -> Result<Option<String>, String> {
-    match (files.security.phase, phase) {
-        (Closed, Used) => Ok(None),
-        (Closed, Open | Offered) => Ok(Some("this node has no old ports, so run kafka-node apply --retry".to_owned())),
-        _ => chosen_security::choose(files, phase).map(|()| None),
+    match phases::choice(files.security.phase, phase) {
+        Choice::Store => chosen_security::choose(files, phase).map(|()| None),
+        Choice::Keep => Ok(None),
+        Choice::Refuse(reason) => Ok(Some(reason.to_owned())),
     }
+}
+
+/// The value of `report.security`. The `report` must have its restarts already. Blocks.
+fn reported_phases(report: &NodeReport, files: &Config) -> [SecurityPhase; 2] {
+    let last_ready = |role| {
+        let record = Record::read(&files.paths.state_dir, role)?;
+        let is_outdated = report.restarts.iter().any(|restart| restart.role == role);
+        Some(LastReady { phase: record.security(), is_outdated })
+    };
+    phases::reported(files.security.phase, &Vec::from_iter(Role::ALL.into_iter().filter_map(last_ready)))
 }
 
 pub(crate) async fn set_znode_acls(loaded: &Config, protects: bool) -> Result<(), String> {

@@ -1,5 +1,6 @@
-//! Secures a running cluster: the `stages` from phase to phase, and who still uses an `old_port`. `config::security`
-//! says what each phase means.
+//! Secures a running cluster: the `stages` from phase to phase, the `phases` of one node, and who still uses an
+//! `old_port`. `config::security` says what each phase means.
 
 pub mod old_port;
+pub mod phases;
 pub(super) mod stages;
