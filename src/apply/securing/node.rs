@@ -82,7 +82,7 @@ fn reported_phases(report: &NodeReport, files: &Config) -> [SecurityPhase; 2] {
     let last_ready = |role| {
         let record = Record::read(&files.paths.state_dir, role)?;
         let is_outdated = report.restarts.iter().any(|restart| restart.role == role);
-        Some(LastReady { phase: record.security(), is_outdated })
+        Some(LastReady { phase: record.security(), is_outdated, has_gone_back: record.failed.is_some() })
     };
     phases::reported(files.security.phase, &Vec::from_iter(Role::ALL.into_iter().filter_map(last_ready)))
 }

@@ -19,6 +19,8 @@ pub struct LastReady {
     pub phase: SecurityPhase,
     /// The JVM runs, and a restart would change its settings.
     pub is_outdated: bool,
+    /// The JVM has failed with newer settings, so its next start uses these, even if it is down now.
+    pub has_gone_back: bool,
 }
 
 /// A node never opens its old ports again. It can be closed before the others if its machine was replaced during the
@@ -36,7 +38,7 @@ pub fn choice(present: SecurityPhase, wanted: SecurityPhase) -> Choice {
 pub fn reported(chosen: SecurityPhase, jvms: &[LastReady]) -> [SecurityPhase; 2] {
     let mut lowest = chosen;
     let mut highest = chosen;
-    for jvm in jvms.iter().filter(|jvm| jvm.is_outdated) {
+    for jvm in jvms.iter().filter(|jvm| jvm.is_outdated || jvm.has_gone_back) {
         lowest = lowest.min(jvm.phase);
         highest = highest.max(jvm.phase);
     }
