@@ -75,6 +75,10 @@ async fn answer(config: &Config, request: Request) -> Reply {
         Request::Broker(question) => ask_directly(config, question).map(Reply::Broker),
         Request::Recovery(inquiry) => inquire_directly(config, inquiry).map(Reply::Recovery),
         Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
+        Request::Change => {
+            let doc = store.read::<ApplyDoc>(limit).await;
+            doc.map(|doc| Reply::Change(Box::new(doc))).map_err(|error| error.to_string())
+        }
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
     };
     store.close().await;

@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::apply::securing::phases;
 use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight, unread_secret};
 use crate::cluster::preconditions::security_phase;
 use crate::config::{Config, Origin};
@@ -21,7 +22,7 @@ use crate::membership::left;
 use crate::model::{Priority, Role, RollVerb};
 use crate::plan::{self, Plan};
 use crate::report::ask;
-use crate::runtime::child::{ask_in_child, release_by_cluster};
+use crate::runtime::child::{ask_in_child, change_by_cluster, release_by_cluster};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
 use crate::upgrade::kraft::copies;
@@ -58,7 +59,9 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
     config.require_credentials().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
-    if let Some(phase) = security_phase::of_new_node(&config) {
+    if let Some(by_ports) = security_phase::of_new_node(&config) {
+        let read_change = || change_by_cluster(&chosen_security::in_phase(&config, by_ports).ok()?);
+        let phase = phases::of_new_machine(by_ports, read_change);
         chosen_security::choose(&config, phase).map_err(|error| fail(Exit::TryLater, &error))?;
         config = load(source)?;
     }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::apply::document::ApplyDoc;
 use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
@@ -54,6 +55,8 @@ pub enum Request {
     ApplyWork { due: WorkTask },
     /// Read which release the last upgrade has chosen for this node.
     Release,
+    /// Read the document of `kafka-node apply`.
+    Change,
     /// Ask a broker for a check of this node.
     Broker(Question),
     /// Compare this node's disks with the cluster before a start.
@@ -72,6 +75,7 @@ pub enum Reply {
     Cluster(String),
     Worked(Outcome),
     Release(Option<Release>),
+    Change(Box<ApplyDoc>),
     Broker(Answer),
     Recovery(Report),
     Failed(String),
@@ -98,7 +102,7 @@ impl Request {
             Request::Elect => Duration::from_secs(6),
             Request::Broker(_) => CLUSTER_LIMIT,
             Request::Recovery(_) => survey::LIMIT,
-            Request::Release => Duration::from_secs(12),
+            Request::Release | Request::Change => Duration::from_secs(12),
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
             Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
@@ -202,6 +206,11 @@ impl Reply {
 /// The release that the cluster's last upgrade has chosen for this node; `None` if it is not known.
 pub fn release_by_cluster(config: &Config) -> Option<Release> {
     if let Reply::Release(release) = Child::of(config).ask(Request::Release) { release } else { None }
+}
+
+/// The document of `kafka-node apply`; `None` if it cannot be read.
+pub fn change_by_cluster(config: &Config) -> Option<ApplyDoc> {
+    if let Reply::Change(doc) = Child::of(config).ask(Request::Change) { Some(*doc) } else { None }
 }
 
 /// Lets a child ask a broker of `config`. A child that fails or cannot start counts as a cluster that does not respond.

@@ -2,3 +2,5 @@
 
 pub(super) mod node;
 pub mod old_port;
+
+pub use kafka_node_core::apply::securing::phases;

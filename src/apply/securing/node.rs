@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use kafka_node_core::apply::securing::phases::{self, Choice, LastReady};
-
 use crate::apply::report::NodeReport;
+use crate::apply::securing::phases::{self, Choice, LastReady};
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::NoConnection;
 use crate::client::kafka::broker::KafkaErrorKind;

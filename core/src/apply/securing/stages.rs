@@ -268,7 +268,7 @@ impl Route {
 }
 
 /// Whether the operator has agreed that `flow` closes the old ports.
-fn is_closing(flow: &Workflow<Stage>) -> bool {
+pub(super) fn is_closing(flow: &Workflow<Stage>) -> bool {
     let closes = flow.stages.iter().any(|stage| chosen_phase(stage) == Some(Closed));
     closes && pause_ahead(flow).is_none()
 }
@@ -284,15 +284,15 @@ fn jvms_of_last_restart(flow: &Workflow<Stage>) -> Option<&[(String, Vec<Role>)]
     stages.find_map(|stage| if let Stage::Restart { jvms, .. } = stage { Some(&jvms[..]) } else { None })
 }
 
-fn chosen_phase(stage: &Stage) -> Option<SecurityPhase> {
+pub(super) fn chosen_phase(stage: &Stage) -> Option<SecurityPhase> {
     if let Stage::Secure { phase, .. } = stage { Some(*phase) } else { None }
 }
 
 /// The complete stages and the next one, in which any node may have done its part.
-fn begun(flow: &Workflow<Stage>) -> impl Iterator<Item = &Stage> {
+pub(super) fn begun(flow: &Workflow<Stage>) -> impl Iterator<Item = &Stage> {
     flow.stages.iter().take(flow.done + 1)
 }
 
-fn unfinished(flow: &Workflow<Stage>) -> impl Iterator<Item = &Stage> {
+pub(super) fn unfinished(flow: &Workflow<Stage>) -> impl Iterator<Item = &Stage> {
     flow.stages.iter().skip(flow.done)
 }
