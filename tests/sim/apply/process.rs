@@ -14,7 +14,7 @@ use kafka_node_core::cluster::documents::error::DocumentError;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
-use kafka_node_core::model::Moment;
+use kafka_node_core::model::{Moment, Rng};
 use kafka_node_core::workflow::Documents;
 
 use crate::invariants::{Broken, hold};
@@ -31,10 +31,24 @@ pub enum Kind {
     Command,
 }
 
+/// What a process needs of the world in which it runs.
+pub trait Surroundings: 'static {
+    fn now(&self) -> u64;
+    fn rng(&mut self) -> &mut Rng;
+    /// Counts the starts of the supervisor of `node`.
+    fn boots(&self, node: usize) -> u32;
+    /// Whether a fault happens now that has this mean frequency.
+    fn fault(&mut self, per_mille: u64) -> bool;
+    fn note_fault(&mut self, event: &'static str, node: usize);
+    fn note_error(&mut self, error: &str, node: usize);
+    fn check(&mut self) -> Result<(), Broken>;
+    /// A request that may be lost, or whose reply may be lost.
+    fn request<T>(&mut self, effect: impl FnOnce(&mut Self) -> Result<T, String>) -> Result<T, String>;
+}
+
 /// What a process and its scheduler share.
-#[derive(Clone)]
-pub struct Link {
-    pub world: Rc<RefCell<World>>,
+pub struct Link<W = World> {
+    pub world: Rc<RefCell<W>>,
     pub node: usize,
     kind: Kind,
     sleeps_until: Rc<Cell<u64>>,
@@ -43,47 +57,59 @@ pub struct Link {
     has_begun: Rc<Cell<bool>>,
 }
 
-pub struct Process<T> {
-    link: Link,
+impl<W> Clone for Link<W> {
+    fn clone(&self) -> Link<W> {
+        Link {
+            world: Rc::clone(&self.world),
+            sleeps_until: Rc::clone(&self.sleeps_until),
+            is_before_effect: Rc::clone(&self.is_before_effect),
+            has_begun: Rc::clone(&self.has_begun),
+            ..*self
+        }
+    }
+}
+
+pub struct Process<T, W = World> {
+    link: Link<W>,
     /// The boot of the machine with which the process ends.
     boot: Option<u32>,
     future: Pin<Box<dyn Future<Output = Result<T, String>>>>,
 }
 
-impl<T> Process<T> {
+impl<T, W: Surroundings> Process<T, W> {
     pub fn new(
-        world: &Rc<RefCell<World>>,
+        world: &Rc<RefCell<W>>,
         node: usize,
         kind: Kind,
-        main: impl AsyncFnOnce(Link) -> Result<T, String> + 'static,
-    ) -> Process<T> {
+        main: impl AsyncFnOnce(Link<W>) -> Result<T, String> + 'static,
+    ) -> Process<T, W> {
         let (sleeps_until, is_before_effect, has_begun) = Default::default();
         let link = Link { world: Rc::clone(world), node, kind, sleeps_until, is_before_effect, has_begun };
-        let (boot, own) = (Some(world.borrow().machines[node].boots), link.clone());
+        let (boot, own) = (Some(world.borrow().boots(node)), link.clone());
         Process { link, boot, future: Box::pin(async move { main(own).await }) }
     }
 
     /// A step of a rolling restart restarts the whole machine in the model, but a real one ends no command.
-    pub fn outliving_restarts(self) -> Process<T> {
+    pub fn outliving_restarts(self) -> Process<T, W> {
         Process { boot: None, ..self }
     }
 
     /// Runs for one second. Returns the result if the process has exited.
     pub fn run(&mut self) -> Result<Option<Result<T, String>>, Broken> {
         let Link { world, node, sleeps_until, is_before_effect, .. } = &self.link;
-        let steps = between(&mut world.borrow_mut().rng, 1, 14);
+        let steps = between(world.borrow_mut().rng(), 1, 14);
         for _ in 0..steps {
             let mut it = world.borrow_mut();
-            if self.boot.is_some_and(|boot| boot != it.machines[*node].boots) {
+            if self.boot.is_some_and(|boot| boot != it.boots(*node)) {
                 return Ok(Some(Err("its machine went down".to_owned())));
-            } else if it.now < sleeps_until.get() {
+            } else if it.now() < sleeps_until.get() {
                 break;
             } else if it.fault(7) {
-                it.note("crash", |_| name(*node).to_string());
+                it.note_fault("crash", *node);
                 return Ok(Some(Err("it crashed".to_owned())));
             } else if it.fault(if is_before_effect.get() { 30 } else { 2 }) {
-                it.note("stall", |_| name(*node).to_string());
-                sleeps_until.set(it.now + between(&mut it.rng, 30, 300));
+                it.note_fault("stall", *node);
+                sleeps_until.set(it.now() + between(it.rng(), 30, 300));
                 break;
             }
             drop(it);
@@ -92,8 +118,7 @@ impl<T> Process<T> {
             it.check()?;
             if let Poll::Ready(result) = poll {
                 if let Err(error) = &result {
-                    it.note("error", |_| format!("{}: {error}", name(*node)));
-                    it.obstacle.clone_from(error);
+                    it.note_error(error, *node);
                 }
                 return Ok(Some(result));
             }
@@ -102,7 +127,7 @@ impl<T> Process<T> {
     }
 }
 
-impl Link {
+impl<W: Surroundings> Link<W> {
     /// Lets the other processes run.
     pub async fn step(&self) {
         let mut has_yielded = false;
@@ -110,14 +135,14 @@ impl Link {
     }
 
     /// A request that may be lost, or whose reply may be lost.
-    pub async fn request<T>(&self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
+    pub async fn request<T>(&self, effect: impl FnOnce(&mut W) -> Result<T, String>) -> Result<T, String> {
         self.step().await;
         self.world.borrow_mut().request(effect)
     }
 
     /// A request to change the cluster, which is sent at once after the write that allows it. The process may stall
     /// before its next one.
-    pub async fn effect<T>(&self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
+    pub async fn effect<T>(&self, effect: impl FnOnce(&mut W) -> Result<T, String>) -> Result<T, String> {
         let reply = self.world.borrow_mut().request(effect);
         self.step_before_effect().await;
         reply
@@ -130,6 +155,48 @@ impl Link {
         self.is_before_effect.set(false);
     }
 
+    pub async fn sleep(&self, span: Duration) {
+        self.sleeps_until.set(self.world.borrow().now() + span.as_secs().max(1));
+        self.step().await;
+    }
+}
+
+impl Surroundings for World {
+    fn now(&self) -> u64 {
+        self.now
+    }
+
+    fn rng(&mut self) -> &mut Rng {
+        &mut self.rng
+    }
+
+    fn boots(&self, node: usize) -> u32 {
+        self.machines[node].boots
+    }
+
+    fn fault(&mut self, per_mille: u64) -> bool {
+        World::fault(self, per_mille)
+    }
+
+    fn note_fault(&mut self, event: &'static str, node: usize) {
+        self.note(event, |_| name(node).to_string());
+    }
+
+    fn note_error(&mut self, error: &str, node: usize) {
+        self.note("error", |_| format!("{}: {error}", name(node)));
+        error.clone_into(&mut self.obstacle);
+    }
+
+    fn check(&mut self) -> Result<(), Broken> {
+        World::check(self)
+    }
+
+    fn request<T>(&mut self, effect: impl FnOnce(&mut World) -> Result<T, String>) -> Result<T, String> {
+        World::request(self, effect)
+    }
+}
+
+impl Link {
     fn stored<P: Procedure>(&self, world: &World) -> P {
         let of_apply = (&world.doc as &dyn Any).downcast_ref::<P>();
         of_apply.or((&world.upgrade as &dyn Any).downcast_ref()).expect("a known document").clone()
@@ -214,8 +281,7 @@ impl Documents for Link {
     }
 
     async fn pause(&self, span: Duration) {
-        self.sleeps_until.set(self.world.borrow().now + span.as_secs().max(1));
-        self.step().await;
+        self.sleep(span).await;
     }
 
     fn now(&self) -> Moment {
