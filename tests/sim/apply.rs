@@ -8,7 +8,7 @@
 //! `KAFKA_NODE_SIM_APPLY=n` sets the number of schedules, and `KAFKA_NODE_SIM_APPLY_SEED=n` prints the events of one.
 //!
 //! Not simulated: ZooKeeper; full disks; brokers whose metadata lags behind; a request that takes effect long after it
-//! was sent; files that differ between the nodes.
+//! was sent; files that differ between the nodes. `securing` has a world of its own.
 
 #[path = "apply/cluster.rs"]
 mod cluster;
@@ -20,6 +20,8 @@ mod operator;
 mod process;
 #[path = "apply/schedule.rs"]
 mod schedule;
+#[path = "apply/securing.rs"]
+mod securing;
 #[path = "apply/site.rs"]
 mod site;
 #[path = "apply/world.rs"]

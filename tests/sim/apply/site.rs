@@ -147,7 +147,7 @@ impl Site for Link {
             }
             Action::ChangeVoter { id, adds } => self.effect(|world| Ok(world.change_voter(*id, *adds))).await,
             Action::ChoosePhase(_) | Action::ProveLogins | Action::SetZnodeAcls { .. } => {
-                panic!("the files never secure this cluster: {action:?}")
+                panic!("only the files of `securing` secure a cluster: {action:?}")
             }
             Action::MakeDynamic | Action::ChooseMembers(_) | Action::RestartServers(_) => {
                 panic!("the quorum is dynamic, and there is no ZooKeeper: {action:?}")

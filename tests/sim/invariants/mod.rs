@@ -7,6 +7,7 @@ mod apply;
 mod cluster;
 mod combined;
 mod disks;
+mod securing;
 mod voters;
 
 use kafka_node_core::model::{
@@ -18,6 +19,7 @@ pub use self::apply::*;
 pub use self::cluster::*;
 pub use self::combined::*;
 pub use self::disks::*;
+pub use self::securing::*;
 pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::{Mask, Owner};
