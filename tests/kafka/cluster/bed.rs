@@ -87,6 +87,16 @@ impl Bed {
         self
     }
 
+    /// Gives the nodes from the second on only a broker.
+    pub fn with_one_member(self) -> Bed {
+        let mut text = fs::read_to_string(self.config()).expect("the configuration");
+        for n in self.nodes().skip(1) {
+            text = text.replace(&format!("id = {n}\n"), &format!("id = {n}\nroles = ['kafka']\n"));
+        }
+        fs::write(self.config(), text).expect("written");
+        self
+    }
+
     /// The configuration of node `n`, as its supervisor would load it now.
     pub fn load(&self, n: usize) -> Result<Config, ConfigError> {
         load_in_phase(&Source { path: self.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() })

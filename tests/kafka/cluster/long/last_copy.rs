@@ -38,16 +38,6 @@ fn separate_controller() -> String {
     format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}")
 }
 
-/// Gives the nodes from the second on only a broker.
-fn with_one_member(bed: Bed) -> Bed {
-    let mut text = fs::read_to_string(bed.config()).expect("the configuration");
-    for n in bed.nodes().skip(1) {
-        text = text.replace(&format!("id = {n}\n"), &format!("id = {n}\nroles = ['kafka']\n"));
-    }
-    fs::write(bed.config(), text).expect("written");
-    bed
-}
-
 fn empty(bed: &Bed, n: usize, directories: &[&str]) {
     for directory in directories.iter().map(|name| bed.node_dir(n).join(name)) {
         fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("an empty directory");
@@ -107,7 +97,7 @@ fn power_cut_with_dead_disks(bed: &mut Bed, orders: &Topic, disks: &[&str]) -> V
 fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
     budget::take(4, 200);
     let net = "127.0.161";
-    let mut bed = with_one_member(Bed::new(net, 3, JAVA_11, ""));
+    let mut bed = Bed::new(net, 3, JAVA_11, "").with_one_member();
     let orders = filled(&mut bed, net);
     let first = power_cut_with_dead_disks(&mut bed, &orders, &["kafka-a", "kafka-b"]);
     assert!(waits_for(&first, HELD) && why(&first).contains("kafkanode1"), "{first:#}");
@@ -120,7 +110,7 @@ fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() 
 fn with_a_separate_controller_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
     budget::take(4, 230);
     let net = "127.0.162";
-    let mut bed = with_one_member(kraft_bed(net, 3, KAFKA_4, &separate_controller()));
+    let mut bed = kraft_bed(net, 3, KAFKA_4, &separate_controller()).with_one_member();
     let orders = filled(&mut bed, net);
     // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
     power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);

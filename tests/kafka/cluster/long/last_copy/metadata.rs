@@ -6,7 +6,7 @@ use std::process::Command;
 use nix::sys::signal::Signal;
 
 use super::records::Topic;
-use super::{KAFKA_4, MACHINE, empty, kraft_bed, separate_controller, why, with_one_member};
+use super::{KAFKA_4, MACHINE, empty, kraft_bed, separate_controller, why};
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal, waits_for};
 use crate::cluster::{START, STOP, ready};
@@ -33,7 +33,7 @@ fn has_young_topic(bed: &Bed) -> bool {
 fn a_broker_keeps_its_newer_metadata_and_no_older_quorum_forms_beside_it() {
     budget::take(2, 110);
     let net = "127.0.165";
-    let mut bed = with_one_member(kraft_bed(net, 2, KAFKA_4, &separate_controller()));
+    let mut bed = kraft_bed(net, 2, KAFKA_4, &separate_controller()).with_one_member();
     let text = fs::read_to_string(bed.config()).expect("the configuration");
     fs::write(bed.config(), text.replace("id = 1\n", "id = 1\nroles = ['controller']\n")).expect("written");
     bed.start_all();
