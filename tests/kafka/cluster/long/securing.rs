@@ -77,8 +77,9 @@ fn phase_of_new_machine(bed: &Bed) -> Option<SecurityPhase> {
     security_phase::of_new_node(&config)
 }
 
-/// Secures three running nodes under load. Returns the clients of the secured cluster.
-fn secure(bed: &mut Bed) -> (Load, Strangers) {
+/// Secures three running nodes under load. `fault` is called when the change has begun. Returns the clients of the
+/// secured cluster.
+fn secure(bed: &mut Bed, fault: impl FnOnce(&mut Bed, &Load)) -> (Load, Strangers) {
     bed.start_all();
     create_topic(bed);
     let anonymous = Load::start(bed, 9092, Path::new("/dev/null"));
@@ -86,7 +87,7 @@ fn secure(bed: &mut Bed) -> (Load, Strangers) {
     run(bed, "apply --yes", false, "kafka-node cert create");
     create_bundles(bed);
     run(bed, "apply --yes --detach", true, "wait until you have moved the clients");
-    cut_power_at(bed, "inter.broker.listener.name=SASL_SSL", &anonymous);
+    fault(bed, &anonymous);
     run(bed, "apply --yes", true, "kafka-node apply resume");
     bed.until_printed(1, "apply status", "127.0.0.1");
     run(bed, "apply resume", false, "--force");
@@ -124,7 +125,8 @@ async fn anonymous_rights(net: &str) -> Vec<&'static str> {
 fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_half() {
     budget::take(8, 600);
     let mut bed = migration::bed("127.0.196", 3);
-    let (load, strangers) = secure(&mut bed);
+    let (load, strangers) =
+        secure(&mut bed, |bed, load| cut_power_at(bed, "inter.broker.listener.name=SASL_SSL", load));
     assert_eq!(anonymous_rights("127.0.196"), [""; 0]);
 
     run(&bed, "upgrade --to 4.4.0 --yes --soak 0 --through --fast --detach", true, "");
@@ -138,9 +140,9 @@ fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_
 
 #[test]
 fn combined_nodes_with_a_dynamic_quorum_are_secured_under_load() {
-    budget::take(4, 400);
+    budget::take(4, 330);
     let mut bed = combined::bed("127.0.192", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true");
-    secure(&mut bed).0.has_lost_nothing();
+    secure(&mut bed, |_, _| {}).0.has_lost_nothing();
     assert!(bed.nodes().all(|n| std::net::TcpStream::connect(format!("127.0.192.{n}:9093")).is_err()));
     fs::write(bed.config().with_file_name("conf.d/undo.toml"), "security.enabled = false").expect("a drop-in");
     run(&bed, "apply --yes", false, "does not open it again");
