@@ -2,6 +2,9 @@
 //!
 //! `cargo test` leaves this program out. `cargo xtask test` downloads Kafka and Java and runs it; the tests in
 //! `cluster::long` run with `--long`.
+//!
+//! A module `variants` has tests that repeat the path of another test with another release of Kafka, another kind of
+//! quorum or more nodes. They run only with `--only variants`, and before a release.
 
 mod budget;
 #[allow(dead_code)] // each test program needs a part of it

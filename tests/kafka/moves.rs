@@ -280,46 +280,50 @@ async fn replicas_move_with_zookeeper() {
     assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, Settings::new());
 }
 
-#[tokio::test]
-async fn replicas_move_with_kraft() {
-    budget::take(6, 80);
-    let (dir, net) = (directory(), "127.0.68");
-    let mut cluster = Cluster::new(net, dir.path(), &format!("[cluster]\nid = \"{CLUSTER}\""), "\"controller\", ");
-    for (id, path) in (1..=3).flat_map(|id| cluster.log_dirs(id).map(|path| (id, path))) {
-        fs::create_dir(&path).expect("a log directory");
-        let identity = format!("version=1\ncluster.id={CLUSTER}\nnode.id={id}\n");
-        fs::write(format!("{path}/meta.properties"), identity).expect("its identity");
-    }
-    let start = |cluster: &Cluster, id| {
-        let (roles, more) =
-            if id == 1 { (",controller", format!(",CONTROLLER://{net}.1:9093")) } else { Default::default() };
-        let text = format!(
-            "process.roles=broker{roles}\nnode.id={id}\nlisteners=PLAINTEXT://{net}.{id}:9092{more}\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{net}.1:9093\n\
-             broker.session.timeout.ms=5000\nbroker.heartbeat.interval.ms=500\n"
-        );
-        cluster.start("KAFKA_NODE_TEST_KAFKA_4_HOME", id, &text)
-    };
-    let mut jvms = Vec::from([1, 2, 3].map(|id| start(&cluster, id)));
-    cluster.abort_and_drain().await;
-    // To a later change, the cordon of the drain looks like the operator's if it has no record.
-    let (fill, moving) = (Goal { fill: vec![LEAVING], ..Goal::default() }, std::mem::take(&mut cluster.moving));
-    cluster.expect_plan(&fill, (1, 0), "on broker 3: cordoned.log.dirs").await;
-    cluster.moving = moving;
-    cluster.expect_plan(&fill, (0, 0), "").await;
-    let cordon = Settings::from([(Key::Cordon.name().to_owned(), "*".to_owned())]);
-    assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, cordon);
-    drop(jvms.pop());
-    cluster.observed("two brokers", |it| !it.layout.brokers[&LEAVING].is_up).await;
-    for _ in 0..2 {
-        assert_eq!(cluster.forget().await, Ok(()));
-    }
-    assert!(cluster.moving.is_clean(), "{:?}", cluster.moving);
-    let mut first = cluster.client(BrokerId(1));
-    until("its removal", async || first.registered_brokers(LIMIT).await.ok().filter(|it| it.len() == 2)).await;
+mod variants {
+    use super::*;
 
-    jvms.push(start(&cluster, 3));
-    cluster.observed("a broker with the same id", |it| it.layout.brokers[&LEAVING].is_up).await;
-    assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, Settings::new());
-    cluster.drain_below_min_insync().await;
+    #[tokio::test]
+    async fn replicas_move_with_kraft() {
+        budget::take(6, 80);
+        let (dir, net) = (directory(), "127.0.68");
+        let mut cluster = Cluster::new(net, dir.path(), &format!("[cluster]\nid = \"{CLUSTER}\""), "\"controller\", ");
+        for (id, path) in (1..=3).flat_map(|id| cluster.log_dirs(id).map(|path| (id, path))) {
+            fs::create_dir(&path).expect("a log directory");
+            let identity = format!("version=1\ncluster.id={CLUSTER}\nnode.id={id}\n");
+            fs::write(format!("{path}/meta.properties"), identity).expect("its identity");
+        }
+        let start = |cluster: &Cluster, id| {
+            let (roles, more) =
+                if id == 1 { (",controller", format!(",CONTROLLER://{net}.1:9093")) } else { Default::default() };
+            let text = format!(
+                "process.roles=broker{roles}\nnode.id={id}\nlisteners=PLAINTEXT://{net}.{id}:9092{more}\n\
+                 controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{net}.1:9093\n\
+                 broker.session.timeout.ms=5000\nbroker.heartbeat.interval.ms=500\n"
+            );
+            cluster.start("KAFKA_NODE_TEST_KAFKA_4_HOME", id, &text)
+        };
+        let mut jvms = Vec::from([1, 2, 3].map(|id| start(&cluster, id)));
+        cluster.abort_and_drain().await;
+        // To a later change, the cordon of the drain looks like the operator's if it has no record.
+        let (fill, moving) = (Goal { fill: vec![LEAVING], ..Goal::default() }, std::mem::take(&mut cluster.moving));
+        cluster.expect_plan(&fill, (1, 0), "on broker 3: cordoned.log.dirs").await;
+        cluster.moving = moving;
+        cluster.expect_plan(&fill, (0, 0), "").await;
+        let cordon = Settings::from([(Key::Cordon.name().to_owned(), "*".to_owned())]);
+        assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, cordon);
+        drop(jvms.pop());
+        cluster.observed("two brokers", |it| !it.layout.brokers[&LEAVING].is_up).await;
+        for _ in 0..2 {
+            assert_eq!(cluster.forget().await, Ok(()));
+        }
+        assert!(cluster.moving.is_clean(), "{:?}", cluster.moving);
+        let mut first = cluster.client(BrokerId(1));
+        until("its removal", async || first.registered_brokers(LIMIT).await.ok().filter(|it| it.len() == 2)).await;
+
+        jvms.push(start(&cluster, 3));
+        cluster.observed("a broker with the same id", |it| it.layout.brokers[&LEAVING].is_up).await;
+        assert_eq!(cluster.settings(3, Resource::Broker(LEAVING)).await, Settings::new());
+        cluster.drain_below_min_insync().await;
+    }
 }

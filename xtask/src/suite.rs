@@ -30,6 +30,8 @@ pub const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
 const CHILDREN: [&str; 5] = ["fake-jvm", "journal-child", "notify-child", "orphan", "pages"];
 /// The module of the program `kafka` with the long tests.
 const LONG: &str = "cluster::long::";
+/// The modules of the program `kafka` whose tests repeat another test with another release, quorum or size.
+const VARIANTS: &str = "::variants::";
 
 /// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
 const KAFKA_3_7: &str = "3.7.2";
@@ -66,10 +68,12 @@ enum Step {
     Clippy,
     /// Make both packages with the debug binary, and estimate the size of the release binary
     Package,
-    /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, all clusters
+    /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, also the long tests
     Kafka,
-    /// Only the other clusters (runs only if named, or with --long)
+    /// Only the long tests (runs only if named, or with --long)
     Long,
+    /// Tests on real clusters with other releases of Kafka and other kinds of quorum (runs only if named)
+    Variants,
     /// The simulations
     Sim,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds
@@ -82,10 +86,9 @@ enum Step {
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     process::adopt_orphans()?;
     let only = options.only.or(options.long.then_some(Step::Long));
-    let is_usual = |step| ![Step::Long, Step::Size, Step::Bed].contains(&step);
+    let is_usual = |step| ![Step::Long, Step::Variants, Step::Size, Step::Bed].contains(&step);
     let steps = Step::value_variants().iter().copied().filter(|step| only.map_or(is_usual(*step), |it| *step == it));
-    let (slowest, panics) = (Vec::new(), Vec::new());
-    let mut suite = Suite { task, all: options.all, early: BTreeMap::new(), variables: None, slowest, panics };
+    let mut suite = Suite::new(task, options.all);
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
         // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
@@ -93,21 +96,18 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
             suite.start_early(Step::Build, &mut build_all(task))?;
             suite.start_early(Step::Sim, &mut simulations(task))?;
         }
-        let done = suite.perform(step);
-        // A step that leaves processes running fails, even if it reported success.
-        let swept = process::stop_leftovers(&suite.spared());
-        done.and_then(|note| swept.map(|()| note))
+        suite.perform_and_sweep(step)
     });
-    // After an interrupt, a job may still be stopping.
-    for job in suite.early.into_values() {
-        let _ = job.follow(io::sink());
-    }
-    if !suite.slowest.is_empty() {
-        task.print(format!("== slowest tests, without their wait for a turn ==\n{}", suite.slowest.join("\n")));
-    }
-    if !suite.panics.is_empty() {
-        task.print(format!("== why tests failed; all output is in target/suite ==\n{}", suite.panics.join("\n")));
-    }
+    suite.end();
+    done
+}
+
+/// Runs the step `variants` for another task, and returns its note for the summary.
+pub fn variants(task: &Task) -> Result<String> {
+    process::adopt_orphans()?;
+    let mut suite = Suite::new(task, false);
+    let done = suite.perform_and_sweep(Step::Variants);
+    suite.end();
     done
 }
 
@@ -159,7 +159,34 @@ struct Suite<'a> {
 /// The environment variables that tell the tests where the downloads are.
 type Variables = [(&'static str, PathBuf); 10];
 
-impl Suite<'_> {
+impl<'a> Suite<'a> {
+    fn new(task: &'a Task, all: bool) -> Self {
+        Self { task, all, early: BTreeMap::new(), variables: None, slowest: Vec::new(), panics: Vec::new() }
+    }
+
+    /// A step that leaves processes running fails, even if it reported success.
+    fn perform_and_sweep(&mut self, step: Step) -> Result<String> {
+        let done = self.perform(step);
+        let swept = process::stop_leftovers(&self.spared());
+        done.and_then(|note| swept.map(|()| note))
+    }
+
+    /// Prints the slowest tests, and why tests failed.
+    fn end(self) {
+        // After an interrupt, a job may still be stopping.
+        for job in self.early.into_values() {
+            let _ = job.follow(io::sink());
+        }
+        if !self.slowest.is_empty() {
+            let lines = self.slowest.join("\n");
+            self.task.print(format!("== slowest tests, without their wait for a turn ==\n{lines}"));
+        }
+        if !self.panics.is_empty() {
+            let lines = self.panics.join("\n");
+            self.task.print(format!("== why tests failed; all output is in target/suite ==\n{lines}"));
+        }
+    }
+
     fn perform(&mut self, step: Step) -> Result<String> {
         let task = self.task;
         match step {
@@ -185,8 +212,10 @@ impl Suite<'_> {
                 process::run(&mut build_programs(task))?;
                 return package::rehearse(task, &task.target.join("debug/kafka-node"));
             }
-            Step::Kafka => return self.on_kafka(step, if self.all { &[] } else { &["--skip", LONG] }),
-            Step::Long => return self.on_kafka(step, &[LONG]),
+            Step::Kafka if self.all => return self.on_kafka(step, &["--skip", VARIANTS]),
+            Step::Kafka => return self.on_kafka(step, &["--skip", VARIANTS, "--skip", LONG]),
+            Step::Long => return self.on_kafka(step, &["--skip", VARIANTS, LONG]),
+            Step::Variants => return self.on_kafka(step, &[VARIANTS]),
             Step::Sim => return self.follow(step, &mut simulations(task)),
             Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),
             Step::Bed => testbed::short(task)?,

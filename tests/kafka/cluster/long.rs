@@ -29,14 +29,13 @@ use crate::budget;
 use crate::pause::let_pass;
 
 #[test]
-fn three_nodes_come_late_show_their_view_lose_their_quorum_and_stop_in_turn() {
-    budget::take(6, 270);
+fn three_nodes_come_late_show_their_view_and_lose_their_quorum() {
+    budget::take(6, 180);
     let mut bed = Bed::new(view::NET, 3, JAVA_11, view::SETTINGS);
     a_node_alone_for_forty_seconds_serves_once_the_others_come(&mut bed);
     view::shows_what_is_wounded_and_an_election_gives_leadership_back(&mut bed);
     a_node_outlives_the_loss_of_the_others(&mut bed);
     view::is_unread_without_servers(&bed);
-    stops_in_turn_wait_for_nobody(&mut bed);
 }
 
 fn a_node_alone_for_forty_seconds_serves_once_the_others_come(bed: &mut Bed) {
@@ -77,28 +76,6 @@ fn a_node_outlives_the_loss_of_the_others(bed: &mut Bed) {
     assert_nothing_left(bed);
 }
 
-fn stops_in_turn_wait_for_nobody(bed: &mut Bed) {
-    for overlap in [false, true] {
-        [1, 2, 3].iter().for_each(|n| bed.start(*n));
-        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-        let mut asked = Vec::new();
-        for n in [1, 2, 3] {
-            asked.push(SystemTime::now());
-            bed.terminate(n);
-            if overlap {
-                // The last broker loses its quorum in the middle of its stop.
-                let_pass(Duration::from_secs(if n < 3 { 6 } else { 0 }));
-            } else {
-                ends_cleanly(bed, n, asked[n - 1]);
-            }
-        }
-        if overlap {
-            [1, 2, 3].iter().for_each(|n| ends_cleanly(bed, *n, asked[n - 1]));
-        }
-        assert_nothing_left(bed);
-    }
-}
-
 #[test]
 fn a_sigterm_during_the_start_is_deferred_and_the_stop_is_clean() {
     let mut bed = Bed::new("127.0.43", 1, JAVA_17, "");
@@ -112,4 +89,33 @@ fn a_sigterm_during_the_start_is_deferred_and_the_stop_is_clean() {
     assert!(status.success(), "ended with {status}\n{}", bed.story(1));
     assert!(bed.stopped_cleanly(1), "no .kafka_cleanshutdown\n{}", bed.story(1));
     assert_nothing_left(&bed);
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn nodes_that_stop_in_turn_do_not_wait_for_each_other() {
+        budget::take(6, 100);
+        let bed = &mut Bed::new("127.0.44", 3, JAVA_11, "");
+        for overlap in [false, true] {
+            [1, 2, 3].iter().for_each(|n| bed.start(*n));
+            [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+            let mut asked = Vec::new();
+            for n in [1, 2, 3] {
+                asked.push(SystemTime::now());
+                bed.terminate(n);
+                if overlap {
+                    // The last broker loses its quorum in the middle of its stop.
+                    let_pass(Duration::from_secs(if n < 3 { 6 } else { 0 }));
+                } else {
+                    ends_cleanly(bed, n, asked[n - 1]);
+                }
+            }
+            if overlap {
+                [1, 2, 3].iter().for_each(|n| ends_cleanly(bed, *n, asked[n - 1]));
+            }
+            assert_nothing_left(bed);
+        }
+    }
 }

@@ -108,60 +108,6 @@ async fn fill_third_broker(bed: &Bed) {
     }
 }
 
-#[test]
-fn automation_makes_one_change_and_undoes_nothing() {
-    budget::take(6, 170);
-    let disks = crate::moves::directory();
-    let mut bed = Bed::in_memory(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
-    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
-    let log_dirs = format!("kafka.log_dirs = [{:?}]", disks.path().join("{node}"));
-    fs::write(bed.config().with_file_name("conf.d/disks.toml"), log_dirs).expect("a drop-in");
-    NODES.iter().for_each(|n| fs::create_dir(disks.path().join(format!("kafkanode{n}"))).expect("a log directory"));
-    NODES.iter().for_each(|n| bed.start(*n));
-    NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    let before = brokers(&bed);
-
-    edit(&bed, "reboot.settle = '2s'");
-    let mut commands = NODES.map(|n| Killed(Some(spawn(&bed, n, "apply --yes"))));
-    let ends = commands.each_mut().map(|command| end_of(&bed, command.0.take().expect("a command")));
-    assert!(ends.iter().all(|(code, _)| *code == Some(0)), "{ends:#?}");
-    assert_eq!((&change(&bed)["beat"], &change(&bed)["done"]), (&0.into(), &1.into()), "one change");
-
-    empty_third_broker(&bed);
-    expect(&bed, "apply --yes", 0, "add --fill kafkanode3");
-    fill_third_broker(&bed);
-
-    // The order to wait comes before the first restart, because another machine has the lock.
-    lock::take(&bed);
-    edit(&bed, "reboot.settle = '2s'\nkafka.properties.'num.io.threads' = 5");
-    expect(&bed, "apply --yes --detach", 0, "has started");
-    bed.until_printed(1, "apply status", "0 of 3 done");
-    expect(&bed, "upgrade --to 3.9.1 --yes", 1, "a change is in progress");
-    expect(&bed, "apply pause", 0, "paused");
-    expect(&bed, "apply --yes", 75, "has paused the change");
-    expect(&bed, "apply abort", 0, "aborted");
-    expect(&bed, "apply --yes", 1, "kafka-node apply --retry");
-    expect(&bed, "apply --yes --retry --detach", 0, "has started");
-    bed.until_printed(1, "apply status", "0 of 3 done");
-
-    // A second edit arrives, which no survey has seen.
-    edit(&bed, "reboot.settle = '2s'");
-    lock::release(&bed);
-    bed.until_printed(1, "apply status", "have been edited since");
-    expect(&bed, "apply --yes", 0, "the change is done");
-    expect(&bed, "apply --yes", 0, "nothing to do");
-
-    // The same in a plain rolling restart, whose step was checked before it waited for the lock.
-    lock::take(&bed);
-    expect(&bed, "roll restart --detach", 0, "");
-    let asks = |n: &usize| bed.status(*n)["node"]["status"].to_string().contains("rival");
-    bed.until(1, "waiting for the lock", START, |_| NODES.iter().any(asks));
-    edit(&bed, "kafka.properties.'num.io.threads' = 'eight'");
-    lock::release(&bed);
-    bed.until_printed(1, "roll status", "refuses num.io.threads");
-    assert_eq!(brokers(&bed), before, "no broker has restarted");
-}
-
 mod lock {
     use kafka_node::cluster::documents::identity::NodeIdentity;
     use kafka_node::cluster::store::Store;
@@ -187,5 +133,63 @@ mod lock {
     pub async fn release(bed: &Bed) {
         let (store, identity) = rival(bed);
         store.release_lock(&identity, STOP).await.expect("released");
+    }
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn automation_makes_one_change_and_undoes_nothing() {
+        budget::take(6, 170);
+        let disks = crate::moves::directory();
+        let mut bed = Bed::in_memory(NET, 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
+        fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+        let log_dirs = format!("kafka.log_dirs = [{:?}]", disks.path().join("{node}"));
+        fs::write(bed.config().with_file_name("conf.d/disks.toml"), log_dirs).expect("a drop-in");
+        NODES.iter().for_each(|n| fs::create_dir(disks.path().join(format!("kafkanode{n}"))).expect("a log directory"));
+        NODES.iter().for_each(|n| bed.start(*n));
+        NODES.iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        let before = brokers(&bed);
+
+        edit(&bed, "reboot.settle = '2s'");
+        let mut commands = NODES.map(|n| Killed(Some(spawn(&bed, n, "apply --yes"))));
+        let ends = commands.each_mut().map(|command| end_of(&bed, command.0.take().expect("a command")));
+        assert!(ends.iter().all(|(code, _)| *code == Some(0)), "{ends:#?}");
+        assert_eq!((&change(&bed)["beat"], &change(&bed)["done"]), (&0.into(), &1.into()), "one change");
+
+        empty_third_broker(&bed);
+        expect(&bed, "apply --yes", 0, "add --fill kafkanode3");
+        fill_third_broker(&bed);
+
+        // The order to wait comes before the first restart, because another machine has the lock.
+        lock::take(&bed);
+        edit(&bed, "reboot.settle = '2s'\nkafka.properties.'num.io.threads' = 5");
+        expect(&bed, "apply --yes --detach", 0, "has started");
+        bed.until_printed(1, "apply status", "0 of 3 done");
+        expect(&bed, "upgrade --to 3.9.1 --yes", 1, "a change is in progress");
+        expect(&bed, "apply pause", 0, "paused");
+        expect(&bed, "apply --yes", 75, "has paused the change");
+        expect(&bed, "apply abort", 0, "aborted");
+        expect(&bed, "apply --yes", 1, "kafka-node apply --retry");
+        expect(&bed, "apply --yes --retry --detach", 0, "has started");
+        bed.until_printed(1, "apply status", "0 of 3 done");
+
+        // A second edit arrives, which no survey has seen.
+        edit(&bed, "reboot.settle = '2s'");
+        lock::release(&bed);
+        bed.until_printed(1, "apply status", "have been edited since");
+        expect(&bed, "apply --yes", 0, "the change is done");
+        expect(&bed, "apply --yes", 0, "nothing to do");
+
+        // The same in a plain rolling restart, whose step was checked before it waited for the lock.
+        lock::take(&bed);
+        expect(&bed, "roll restart --detach", 0, "");
+        let asks = |n: &usize| bed.status(*n)["node"]["status"].to_string().contains("rival");
+        bed.until(1, "waiting for the lock", START, |_| NODES.iter().any(asks));
+        edit(&bed, "kafka.properties.'num.io.threads' = 'eight'");
+        lock::release(&bed);
+        bed.until_printed(1, "roll status", "refuses num.io.threads");
+        assert_eq!(brokers(&bed), before, "no broker has restarted");
     }
 }

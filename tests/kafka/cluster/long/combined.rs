@@ -122,15 +122,19 @@ fn combined_nodes_form_a_dynamic_quorum_and_outlive_a_crash_a_lost_disk_and_a_lo
     assert_nothing_left(&bed);
 }
 
-#[test]
-fn a_separate_controller_of_kafka_3_9_with_a_new_disk_becomes_a_voter_again() {
-    budget::take(6, 100);
-    let net = "127.0.82";
-    let controller = format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");
-    let mut bed = bed(net, "KAFKA_NODE_TEST_KAFKA_3_HOME", &controller);
-    start_new_cluster(&mut bed);
-    replace_disk(&mut bed, net, &["zookeeper"]);
-    NODES.iter().for_each(|n| bed.terminate(*n));
-    NODES.iter().for_each(|n| assert!(bed.ended(*n, STOP).success(), "{}", bed.story(*n)));
-    assert_nothing_left(&bed);
+mod variants {
+    use super::*;
+
+    #[test]
+    fn a_separate_controller_of_kafka_3_9_with_a_new_disk_becomes_a_voter_again() {
+        budget::take(6, 100);
+        let net = "127.0.82";
+        let controller = format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}");
+        let mut bed = bed(net, "KAFKA_NODE_TEST_KAFKA_3_HOME", &controller);
+        start_new_cluster(&mut bed);
+        replace_disk(&mut bed, net, &["zookeeper"]);
+        NODES.iter().for_each(|n| bed.terminate(*n));
+        NODES.iter().for_each(|n| assert!(bed.ended(*n, STOP).success(), "{}", bed.story(*n)));
+        assert_nothing_left(&bed);
+    }
 }

@@ -146,12 +146,16 @@ fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
     apply_a_setting_that_fails_at_the_start(&bed);
 }
 
-#[test]
-fn a_drain_survives_a_power_cut_with_kraft() {
-    budget::take(4, 120);
-    let net = "127.0.179";
-    let mut bed = bed(net, JAVA_17);
-    use_kraft(&bed);
-    let before = cut_power_during_a_drain(&mut bed, net);
-    finish_drain(&bed, &before);
+mod variants {
+    use super::*;
+
+    #[test]
+    fn a_drain_survives_a_power_cut_with_kraft() {
+        budget::take(4, 120);
+        let net = "127.0.179";
+        let mut bed = bed(net, JAVA_17);
+        use_kraft(&bed);
+        let before = cut_power_during_a_drain(&mut bed, net);
+        finish_drain(&bed, &before);
+    }
 }

@@ -143,25 +143,31 @@ fn three_servers_become_five_and_three_again_and_a_new_leader_takes_writes() {
     bed.until(2, "taking writes", START, |_| lock_for_dead_machine(&config(&bed, 2)) == TokenOutcome::Held);
 }
 
-#[test]
-fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
-    budget::take(4, 50);
-    let net = "127.0.118";
-    let mut bed = Bed::new(net, 4, JAVA_17, "");
-    edit(&bed, net, 4, 3);
-    (1..=4).for_each(|n| bed.start(n));
-    (1..=4).for_each(|n| drop(bed.until(n, "serving", START, serves)));
-    // As after a power cut at the moment when only two nodes have the next list.
-    (1..=2).for_each(|n| choose_members(&config(&bed, n), &names(3)).expect("a stored list"));
-    (1..=4).for_each(|n| bed.terminate(n));
-    (1..=4).for_each(|n| assert!(bed.ended(n, START).success(), "{}", bed.story(n)));
-    // In this order kafkanode2 votes for kafkanode3 before that has heard of kafkanode4.
-    for n in [4, 2, 3, 1] {
-        bed.start(n);
-        bed.until(n, "electing", START, |status| status["services"]["zookeeper"]["state"] == "up" || serves(status));
+mod variants {
+    use super::*;
+
+    #[test]
+    fn servers_that_are_left_with_two_lists_of_members_elect_a_leader_and_complete_the_change() {
+        budget::take(4, 50);
+        let net = "127.0.118";
+        let mut bed = Bed::new(net, 4, JAVA_17, "");
+        edit(&bed, net, 4, 3);
+        (1..=4).for_each(|n| bed.start(n));
+        (1..=4).for_each(|n| drop(bed.until(n, "serving", START, serves)));
+        // As after a power cut at the moment when only two nodes have the next list.
+        (1..=2).for_each(|n| choose_members(&config(&bed, n), &names(3)).expect("a stored list"));
+        (1..=4).for_each(|n| bed.terminate(n));
+        (1..=4).for_each(|n| assert!(bed.ended(n, START).success(), "{}", bed.story(n)));
+        // In this order kafkanode2 votes for kafkanode3 before that has heard of kafkanode4.
+        for n in [4, 2, 3, 1] {
+            bed.start(n);
+            bed.until(n, "electing", START, |status| {
+                status["services"]["zookeeper"]["state"] == "up" || serves(status)
+            });
+        }
+        bed.until(1, "serving", START, serves);
+        (1..=4).for_each(|n| drop(bed.until(n, "running", START, |status| pid_of(status, "zookeeper").is_some())));
+        reload(&bed, 4, 3);
+        restart_all(&bed, 4, 3);
     }
-    bed.until(1, "serving", START, serves);
-    (1..=4).for_each(|n| drop(bed.until(n, "running", START, |status| pid_of(status, "zookeeper").is_some())));
-    reload(&bed, 4, 3);
-    restart_all(&bed, 4, 3);
 }

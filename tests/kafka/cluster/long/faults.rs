@@ -133,49 +133,6 @@ connect = "/deep/kafka"
 "#;
 
 #[test]
-fn a_cluster_numbered_from_0_below_a_chroot_serves_is_fenced_and_stops_cleanly() {
-    let mut bed = Bed::new("127.0.47", 3, JAVA_11, "");
-    let drop_ins = bed.config().with_file_name("conf.d");
-    fs::create_dir(&drop_ins).expect("a directory");
-    fs::write(drop_ins.join("as-they-live.toml"), AS_THEY_LIVE).expect("a drop-in");
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    let verify = || {
-        let proof = bed.command(1).arg("verify").output().expect("kafka-node verify");
-        let said = String::from_utf8_lossy(&proof.stdout).into_owned() + &String::from_utf8_lossy(&proof.stderr);
-        assert!(proof.status.success() && said.contains("broker ids in ZooKeeper are 0, 1, 2000"), "{said}");
-    };
-    verify();
-    let watcher = Prometheus::start(&bed);
-    watcher.until("all three nodes seen", "query?query=sum(kafka_node_ready)", "\"3\"]");
-    let before = bed.status(3);
-    signal(pid(&before, "kafka"), Signal::SIGKILL);
-    let after = bed.until(3, "ready after the kill", START, ready_after(1));
-    assert_eq!(pid(&after, "zookeeper"), pid(&before, "zookeeper"), "ZooKeeper was touched: {after:#}");
-    watcher.until("an alert", "alerts", "\"alertname\":\"KafkaNodeServiceDied\",\"instance\":\"127.0.47.3:9645\"");
-    drop(watcher);
-    let timeline = bed.command(3).arg("timeline").output().expect("kafka-node timeline");
-    let timeline = String::from_utf8_lossy(&timeline.stdout).into_owned();
-    for step in
-        ["kafka is down: signal", "kafka starts its JVM", "kafka loads its logs", "kafka registers", "kafka in sync"]
-    {
-        assert!(timeline.contains(step), "{step} is not in\n{timeline}");
-    }
-    let log = bed.log_text(3);
-    assert_eq!(sessions_ended(&log), 1, "not fenced\n{}", bed.story(3));
-    log.lines().filter(|line| line.contains("was closed in")).for_each(|line| println!("{line}"));
-    assert!(
-        !log.contains("reconnected to ZooKeeper with the new session"),
-        "the one that made the chroot counts\n{}",
-        bed.story(3)
-    );
-    assert!(!log.contains("NodeExists"), "a broker was started against its own registration\n{}", bed.story(3));
-    verify();
-    stop_all_cleanly(&mut bed, &[1, 2, 3]);
-    assert_nothing_left(&bed);
-}
-
-#[test]
 fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_is_fenced_by_the_next() {
     let mut bed = Bed::new("127.0.45", 1, JAVA_17, "");
     bed.start(1);
@@ -222,4 +179,55 @@ fn a_supervisor_that_is_killed_or_reloaded_costs_no_jvm_and_what_dies_meanwhile_
     assert!(!log.contains("NodeExists"), "a broker was started against its own registration\n{}", bed.story(1));
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn a_cluster_numbered_from_0_below_a_chroot_serves_is_fenced_and_stops_cleanly() {
+        let mut bed = Bed::new("127.0.47", 3, JAVA_11, "");
+        let drop_ins = bed.config().with_file_name("conf.d");
+        fs::create_dir(&drop_ins).expect("a directory");
+        fs::write(drop_ins.join("as-they-live.toml"), AS_THEY_LIVE).expect("a drop-in");
+        [1, 2, 3].iter().for_each(|n| bed.start(*n));
+        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        let verify = || {
+            let proof = bed.command(1).arg("verify").output().expect("kafka-node verify");
+            let said = String::from_utf8_lossy(&proof.stdout).into_owned() + &String::from_utf8_lossy(&proof.stderr);
+            assert!(proof.status.success() && said.contains("broker ids in ZooKeeper are 0, 1, 2000"), "{said}");
+        };
+        verify();
+        let watcher = Prometheus::start(&bed);
+        watcher.until("all three nodes seen", "query?query=sum(kafka_node_ready)", "\"3\"]");
+        let before = bed.status(3);
+        signal(pid(&before, "kafka"), Signal::SIGKILL);
+        let after = bed.until(3, "ready after the kill", START, ready_after(1));
+        assert_eq!(pid(&after, "zookeeper"), pid(&before, "zookeeper"), "ZooKeeper was touched: {after:#}");
+        watcher.until("an alert", "alerts", "\"alertname\":\"KafkaNodeServiceDied\",\"instance\":\"127.0.47.3:9645\"");
+        drop(watcher);
+        let timeline = bed.command(3).arg("timeline").output().expect("kafka-node timeline");
+        let timeline = String::from_utf8_lossy(&timeline.stdout).into_owned();
+        for step in [
+            "kafka is down: signal",
+            "kafka starts its JVM",
+            "kafka loads its logs",
+            "kafka registers",
+            "kafka in sync",
+        ] {
+            assert!(timeline.contains(step), "{step} is not in\n{timeline}");
+        }
+        let log = bed.log_text(3);
+        assert_eq!(sessions_ended(&log), 1, "not fenced\n{}", bed.story(3));
+        log.lines().filter(|line| line.contains("was closed in")).for_each(|line| println!("{line}"));
+        assert!(
+            !log.contains("reconnected to ZooKeeper with the new session"),
+            "the one that made the chroot counts\n{}",
+            bed.story(3)
+        );
+        assert!(!log.contains("NodeExists"), "a broker was started against its own registration\n{}", bed.story(3));
+        verify();
+        stop_all_cleanly(&mut bed, &[1, 2, 3]);
+        assert_nothing_left(&bed);
+    }
 }

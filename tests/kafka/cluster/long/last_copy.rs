@@ -107,17 +107,6 @@ fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() 
 }
 
 #[test]
-fn with_a_separate_controller_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
-    budget::take(4, 230);
-    let net = "127.0.162";
-    let mut bed = kraft_bed(net, 3, KAFKA_4, &separate_controller()).with_one_member();
-    let orders = filled(&mut bed, net);
-    // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
-    power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);
-    survivors::the_fullest_one_leads(&mut bed, net);
-}
-
-#[test]
 fn combined_nodes_of_a_static_quorum_lose_nothing_if_one_or_two_machines_are_replaced() {
     budget::take(4, 200);
     let net = "127.0.163";
@@ -169,4 +158,19 @@ fn a_combined_node_of_a_dynamic_quorum_votes_while_its_broker_waits() {
     orders.assert_replicated(200);
     assert_eq!(bed.status(2)["services"]["kafka"]["restarts"], 0, "{}", bed.story(2));
     stop_all_cleanly(&mut bed, &[2]);
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn with_a_separate_controller_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
+        budget::take(4, 230);
+        let net = "127.0.162";
+        let mut bed = kraft_bed(net, 3, KAFKA_4, &separate_controller()).with_one_member();
+        let orders = filled(&mut bed, net);
+        // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
+        power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);
+        survivors::the_fullest_one_leads(&mut bed, net);
+    }
 }

@@ -71,32 +71,37 @@ fn a_controller_with_mutual_tls_accepts_the_broker_and_kafka_node() {
     assert_nothing_left(&bed);
 }
 
-#[test]
-fn a_combined_node_and_a_broker_log_in_to_the_controller_of_a_static_quorum() {
-    budget::take(4, 50);
-    let stores = tempfile::tempdir().expect("a directory");
-    make_stores(stores.path());
-    let broker = properties(stores.path())
-        .replace("kafka.security.authorizer.Acl", "org.apache.kafka.metadata.authorizer.Standard");
-    let login = broker.lines().find(|line| line.contains("jaas")).expect("a login").replace("sasl_ssl", "controller");
-    let mut bed = Bed::new("127.0.83", 2, JAVA_17, &broker);
-    let text = format!(
-        "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\nkafka.home = '{}'\nkafka.heap = '384m'\nkafka.properties.{login}\n\
-         controller = {{ combined = true, listener = 'CONTROLLER:SASL_SSL' }}\n\
-         node = [{{ name = 'kafkanode1', address = '127.0.83.1', id = 1 }},\
-                 {{ name = 'kafkanode2', address = '127.0.83.2', id = 2, roles = ['kafka'] }}]",
-        crate::server_jvm::provided("KAFKA_NODE_TEST_KAFKA_4_HOME")
-    );
-    fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory");
-    fs::write(bed.config().with_file_name("conf.d/kraft.toml"), text).expect("the drop-in");
-    [2, 1].iter().for_each(|n| bed.start(*n));
-    [1, 2].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    for n in [1, 2] {
-        let (verified, said) = say(&bed, n, &["verify"]);
-        assert!(verified, "{said}");
+mod variants {
+    use super::*;
+
+    #[test]
+    fn a_combined_node_and_a_broker_log_in_to_the_controller_of_a_static_quorum() {
+        budget::take(4, 50);
+        let stores = tempfile::tempdir().expect("a directory");
+        make_stores(stores.path());
+        let broker = properties(stores.path())
+            .replace("kafka.security.authorizer.Acl", "org.apache.kafka.metadata.authorizer.Standard");
+        let login =
+            broker.lines().find(|line| line.contains("jaas")).expect("a login").replace("sasl_ssl", "controller");
+        let mut bed = Bed::new("127.0.83", 2, JAVA_17, &broker);
+        let text = format!(
+            "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\nkafka.home = '{}'\nkafka.heap = '384m'\nkafka.properties.{login}\n\
+             controller = {{ combined = true, listener = 'CONTROLLER:SASL_SSL' }}\n\
+             node = [{{ name = 'kafkanode1', address = '127.0.83.1', id = 1 }},\
+                     {{ name = 'kafkanode2', address = '127.0.83.2', id = 2, roles = ['kafka'] }}]",
+            crate::server_jvm::provided("KAFKA_NODE_TEST_KAFKA_4_HOME")
+        );
+        fs::create_dir(bed.config().with_file_name("conf.d")).expect("a directory");
+        fs::write(bed.config().with_file_name("conf.d/kraft.toml"), text).expect("the drop-in");
+        [2, 1].iter().for_each(|n| bed.start(*n));
+        [1, 2].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        for n in [1, 2] {
+            let (verified, said) = say(&bed, n, &["verify"]);
+            assert!(verified, "{said}");
+        }
+        let (_, said) = say(&bed, 1, &["check"]);
+        assert!(!said.contains("refused:") && !said.contains("login-invalid"), "{said}");
+        [1, 2].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
+        assert_nothing_left(&bed);
     }
-    let (_, said) = say(&bed, 1, &["check"]);
-    assert!(!said.contains("refused:") && !said.contains("login-invalid"), "{said}");
-    [1, 2].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
-    assert_nothing_left(&bed);
 }

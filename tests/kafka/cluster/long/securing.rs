@@ -122,23 +122,6 @@ async fn anonymous_rights(net: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_half() {
-    budget::take(8, 600);
-    let mut bed = migration::bed("127.0.196", 3);
-    let (load, strangers) =
-        secure(&mut bed, |bed, load| cut_power_at(bed, "inter.broker.listener.name=SASL_SSL", load));
-    assert_eq!(anonymous_rights("127.0.196"), [""; 0]);
-
-    run(&bed, "upgrade --to 4.4.0 --yes --soak 0 --through --fast --detach", true, "");
-    cut_power_at(&mut bed, "process.roles=broker", &load);
-    strangers.are_refused(&bed);
-    run(&bed, "upgrade status --watch", true, "all nodes run Kafka 4.4.0");
-    strangers.are_refused(&bed);
-    load.has_lost_nothing();
-    works_and_shows_no_secret(&bed);
-}
-
-#[test]
 fn combined_nodes_with_a_dynamic_quorum_are_secured_under_load() {
     budget::take(4, 330);
     let mut bed = combined::bed("127.0.192", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true");
@@ -173,18 +156,49 @@ fn an_abort_leads_back_to_the_open_cluster_although_a_user_was_created() {
     run(&bed, "apply --yes", false, "has aborted");
 }
 
+fn starts_secured(bed: &mut Bed) {
+    set_key(bed);
+    create_bundles(bed);
+    bed.start_all();
+    Strangers::start(bed, create_user(bed, "app")).are_refused(bed);
+    run(bed, "apply --dry-run", true, "nothing to do");
+    works_and_shows_no_secret(bed);
+}
+
 #[test]
-fn a_new_cluster_starts_secured_and_stays_so() {
-    budget::take(4, 120);
-    for (net, is_kraft) in [("127.0.194", false), ("127.0.195", true)] {
-        let mut bed = edits::bed(net, JAVA_17);
-        is_kraft.then(|| edits::use_kraft(&bed));
-        set_key(&bed);
-        create_bundles(&bed);
-        bed.start_all();
-        Strangers::start(&bed, create_user(&bed, "app")).are_refused(&bed);
-        assert!(is_kraft || anonymous_rights(net).is_empty());
-        run(&bed, "apply --dry-run", true, "nothing to do");
+fn a_new_cluster_with_zookeeper_starts_secured_and_stays_so() {
+    budget::take(4, 60);
+    let net = "127.0.194";
+    let mut bed = edits::bed(net, JAVA_17);
+    starts_secured(&mut bed);
+    assert_eq!(anonymous_rights(net), [""; 0]);
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_half() {
+        budget::take(8, 600);
+        let mut bed = migration::bed("127.0.196", 3);
+        let (load, strangers) =
+            secure(&mut bed, |bed, load| cut_power_at(bed, "inter.broker.listener.name=SASL_SSL", load));
+        assert_eq!(anonymous_rights("127.0.196"), [""; 0]);
+
+        run(&bed, "upgrade --to 4.4.0 --yes --soak 0 --through --fast --detach", true, "");
+        cut_power_at(&mut bed, "process.roles=broker", &load);
+        strangers.are_refused(&bed);
+        run(&bed, "upgrade status --watch", true, "all nodes run Kafka 4.4.0");
+        strangers.are_refused(&bed);
+        load.has_lost_nothing();
         works_and_shows_no_secret(&bed);
+    }
+
+    #[test]
+    fn a_new_cluster_with_kraft_starts_secured_and_stays_so() {
+        budget::take(4, 60);
+        let mut bed = edits::bed("127.0.195", JAVA_17);
+        edits::use_kraft(&bed);
+        starts_secured(&mut bed);
     }
 }

@@ -61,64 +61,6 @@ fn change_release(bed: &Bed, options: &[&str]) {
     assert!(status.success(), "{status}\n{}", bed.story(1));
 }
 
-#[test]
-fn one_command_upgrades_all_nodes() {
-    budget::take(6, 230);
-    let mut bed = Bed::new("127.0.54", 3, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
-    let [old, new] = releases(&bed);
-    for (version, home) in [("2.6.0", &old), ("3.9.1", &new)] {
-        symlink(home, bed.config().with_file_name(format!("kafka-{version}"))).expect("a release");
-    }
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    [1, 2, 3].iter().for_each(|n| assert!(broker(&bed, *n).contains(&old), "kafkanode{n}"));
-
-    // A new link without `upgrade` changes nothing if the broker crashes: it continues with the release that it ran.
-    let home = bed.config().with_file_name("kafka");
-    let link = |to: &str| {
-        fs::remove_file(&home).expect("the link before");
-        symlink(to, &home).expect("a link");
-    };
-    link(&new);
-    let before = pid_of(&bed.status(3), "kafka").expect("a broker");
-    signal(u32::try_from(before).expect("a pid"), Signal::SIGKILL);
-    bed.until(3, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != Some(before));
-    assert!(broker(&bed, 3).contains(&old));
-    link(&old);
-
-    // A property that the new release does not have stops everything before the first restart.
-    let drop_in = bed.config().with_file_name("conf.d/quota.toml");
-    fs::write(&drop_in, "[kafka.properties]\n\"quota.producer.default\" = 1000000\n").expect("a drop-in");
-    let (started, said) = say(&bed, 1, &["upgrade", "--to", "3.9.1", "--yes"]);
-    assert!(
-        !started && said.contains("kafkanode3: ") && said.contains("has no property quota.producer.default"),
-        "{said}"
-    );
-    fs::remove_file(drop_in).expect("removed");
-
-    change_release(&bed, &["--to", "3.9.1", "--soak", "0"]);
-    for n in [1, 2, 3] {
-        assert!(broker(&bed, n).contains(&new), "kafkanode{n}");
-        assert!(!properties(&bed, n).contains("\ninter.broker.protocol.version=2.5\n"), "kafkanode{n}");
-    }
-    // A node that has lost the choice of the upgrade learns it from the others, although its link is the old one.
-    stop_all_cleanly(&mut bed, &[2]);
-    for file in ["release", "inter-broker-protocol"] {
-        fs::remove_file(bed.node_dir(2).join("state").join(file)).expect("a file of the upgrade");
-    }
-    fs::remove_file(bed.node_dir(2).join("run/server.properties")).expect("the properties of its last run");
-    bed.start(2);
-    assert!(broker(&bed, 2).contains(&new), "{}", bed.story(2));
-    // As after `setup --use`, which restarts nothing.
-    link(&new);
-    fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
-    let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
-    assert!(is_unchanged, "{said}");
-    // `verify` writes to three replicas and reads from each of them, through each broker.
-    assert!(say(&bed, 3, &["verify"]).0, "{}", bed.story(3));
-    stop_all_cleanly(&mut bed, &[1, 2, 3]);
-    assert_nothing_left(&bed);
-}
-
 /// Kafka 3.7 has the same requests as 3.8, so only the protocol tells them apart. This upgrade creates its own
 /// class data archives.
 #[test]
@@ -203,4 +145,66 @@ fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
     assert_eq!(write_and_read("4.4"), 33);
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
+}
+
+mod variants {
+    use super::*;
+
+    #[test]
+    fn one_command_upgrades_all_nodes() {
+        budget::take(6, 230);
+        let mut bed = Bed::new("127.0.54", 3, JAVA_17, "[reboot]\nsettle = \"1s\"\n");
+        let [old, new] = releases(&bed);
+        for (version, home) in [("2.6.0", &old), ("3.9.1", &new)] {
+            symlink(home, bed.config().with_file_name(format!("kafka-{version}"))).expect("a release");
+        }
+        [1, 2, 3].iter().for_each(|n| bed.start(*n));
+        [1, 2, 3].iter().for_each(|n| assert!(broker(&bed, *n).contains(&old), "kafkanode{n}"));
+
+        // A new link without `upgrade` changes nothing if the broker crashes: it continues with the release that it ran.
+        let home = bed.config().with_file_name("kafka");
+        let link = |to: &str| {
+            fs::remove_file(&home).expect("the link before");
+            symlink(to, &home).expect("a link");
+        };
+        link(&new);
+        let before = pid_of(&bed.status(3), "kafka").expect("a broker");
+        signal(u32::try_from(before).expect("a pid"), Signal::SIGKILL);
+        bed.until(3, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != Some(before));
+        assert!(broker(&bed, 3).contains(&old));
+        link(&old);
+
+        // A property that the new release does not have stops everything before the first restart.
+        let drop_in = bed.config().with_file_name("conf.d/quota.toml");
+        fs::write(&drop_in, "[kafka.properties]\n\"quota.producer.default\" = 1000000\n").expect("a drop-in");
+        let (started, said) = say(&bed, 1, &["upgrade", "--to", "3.9.1", "--yes"]);
+        assert!(
+            !started && said.contains("kafkanode3: ") && said.contains("has no property quota.producer.default"),
+            "{said}"
+        );
+        fs::remove_file(drop_in).expect("removed");
+
+        change_release(&bed, &["--to", "3.9.1", "--soak", "0"]);
+        for n in [1, 2, 3] {
+            assert!(broker(&bed, n).contains(&new), "kafkanode{n}");
+            assert!(!properties(&bed, n).contains("\ninter.broker.protocol.version=2.5\n"), "kafkanode{n}");
+        }
+        // A node that has lost the choice of the upgrade learns it from the others, although its link is the old one.
+        stop_all_cleanly(&mut bed, &[2]);
+        for file in ["release", "inter-broker-protocol"] {
+            fs::remove_file(bed.node_dir(2).join("state").join(file)).expect("a file of the upgrade");
+        }
+        fs::remove_file(bed.node_dir(2).join("run/server.properties")).expect("the properties of its last run");
+        bed.start(2);
+        assert!(broker(&bed, 2).contains(&new), "{}", bed.story(2));
+        // As after `setup --use`, which restarts nothing.
+        link(&new);
+        fs::remove_file(bed.node_dir(1).join("state/release")).expect("the choice of the upgrade");
+        let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
+        assert!(is_unchanged, "{said}");
+        // `verify` writes to three replicas and reads from each of them, through each broker.
+        assert!(say(&bed, 3, &["verify"]).0, "{}", bed.story(3));
+        stop_all_cleanly(&mut bed, &[1, 2, 3]);
+        assert_nothing_left(&bed);
+    }
 }
