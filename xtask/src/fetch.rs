@@ -3,6 +3,8 @@
 //! the package manager when it runs as root; otherwise the error names the command to run. Nothing happens if
 //! everything exists.
 
+mod last_release;
+pub mod libraries;
 mod rust;
 
 use std::path::{Path, PathBuf};
@@ -15,6 +17,7 @@ use nix::unistd::Uid;
 use crate::files;
 use crate::process;
 use crate::task::{KAFKA, Task, seconds};
+pub use last_release::last_release;
 pub use rust::rustc_for;
 
 /// The Kafka and the Java that demo, tests and benchmarks run.

@@ -68,6 +68,8 @@ enum Step {
     Clippy,
     /// Make both packages with the debug binary, and estimate the size of the release binary
     Package,
+    /// Build the last release of kafka-node from its commit, unless it is in the cache (only with --all, or if named)
+    LastRelease,
     /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, also the long tests
     Kafka,
     /// Only the long tests (runs only if named, or with --long)
@@ -83,11 +85,22 @@ enum Step {
     Bed,
 }
 
+impl Step {
+    fn runs_unnamed(self, all: bool) -> bool {
+        match self {
+            Step::Fetch | Step::Fmt | Step::Build | Step::Test | Step::Kafka => true,
+            Step::Clippy | Step::Package | Step::Sim => true,
+            Step::LastRelease => all,
+            Step::Long | Step::Variants | Step::Size | Step::Bed => false,
+        }
+    }
+}
+
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     process::adopt_orphans()?;
     let only = options.only.or(options.long.then_some(Step::Long));
-    let is_usual = |step| ![Step::Long, Step::Variants, Step::Size, Step::Bed].contains(&step);
-    let steps = Step::value_variants().iter().copied().filter(|step| only.map_or(is_usual(*step), |it| *step == it));
+    let is_chosen = |step: &Step| only.map_or(step.runs_unnamed(options.all), |only| only == *step);
+    let steps = Step::value_variants().iter().copied().filter(is_chosen);
     let mut suite = Suite::new(task, options.all);
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
@@ -212,6 +225,7 @@ impl<'a> Suite<'a> {
                 process::run(&mut build_programs(task))?;
                 return package::rehearse(task, &task.target.join("debug/kafka-node"));
             }
+            Step::LastRelease => return Ok(last_release(task)?.display().to_string()),
             Step::Kafka if self.all => return self.on_kafka(step, &["--skip", VARIANTS]),
             Step::Kafka => return self.on_kafka(step, &["--skip", VARIANTS, "--skip", LONG]),
             Step::Long => return self.on_kafka(step, &["--skip", VARIANTS, LONG]),
@@ -228,6 +242,13 @@ impl<'a> Suite<'a> {
         let mut command = tests(self.task, &["--workspace", "--test", "kafka"]);
         command.args(["--test-threads", "256"]).args(filter);
         command.envs(self.variables()?).env("KAFKA_NODE_TEST_WAITS", self.file(step, "waits"));
+        if self.all || step != Step::Kafka {
+            // Without that program, only the test that needs it fails.
+            match last_release(self.task) {
+                Ok(program) => _ = command.env("KAFKA_NODE_TEST_LAST_RELEASE", program),
+                Err(failure) => self.task.print(format!("last release: {failure:#}")),
+            }
+        }
         self.follow(step, &mut command)
     }
 
@@ -303,6 +324,10 @@ fn tests(task: &Task, targets: &[&str]) -> Command {
 fn simulations(task: &Task) -> Command {
     let mut command = tests(task, &SIM);
     job::at_lowest_priority(command.env("KAFKA_NODE_SIM_FULL", "1").env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true"))
+}
+
+fn last_release(task: &Task) -> Result<PathBuf> {
+    fetch::last_release(task, || process::run(&mut build_programs(task)))
 }
 
 /// Downloads what the tests on real JVMs need.

@@ -102,11 +102,23 @@ impl Bed {
         load_in_phase(&Source { path: self.config(), node: Some(format!("kafkanode{n}")), host_names: Vec::new() })
     }
 
-    /// A `kafka-node` command with the configuration of this cluster, as node `n`. `KAFKA_NODE_TEST_BINARY` names
-    /// another build, such as an earlier release with which a test must fail.
+    /// Gives node `n` a copy of `program` for its supervisor and its commands. Like a package manager, it renames the
+    /// copy over the former one, which a running supervisor keeps using.
+    pub fn install(&self, n: usize, program: &Path) {
+        let copy = self.installed(n).with_extension("new");
+        // If this process wrote the file, the child of another test could inherit it, and `exec` would fail (ETXTBSY).
+        assert!(Command::new("cp").arg(program).arg(&copy).status().expect("cp").success());
+        fs::rename(copy, self.installed(n)).expect("the program in its place");
+    }
+
+    fn installed(&self, n: usize) -> PathBuf {
+        self.node_dir(n).join("kafka-node")
+    }
+
+    /// A `kafka-node` command with the configuration of this cluster, as node `n`.
     pub fn command(&self, n: usize) -> Command {
-        let program = std::env::var_os("KAFKA_NODE_TEST_BINARY");
-        let mut command = Command::new(program.unwrap_or_else(|| env!("CARGO_BIN_EXE_kafka-node").into()));
+        let installed = self.installed(n);
+        let mut command = Command::new(if installed.exists() { installed } else { program() });
         command.arg("--config").arg(self.dir.path().join("kafka-node.toml"));
         command.arg("--node").arg(format!("kafkanode{n}")).env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
         command.env("CREDENTIALS_DIRECTORY", self.node_dir(n));
@@ -304,6 +316,12 @@ impl Drop for Bed {
             signal(pid, Signal::SIGKILL);
         }
     }
+}
+
+/// The program under test. `KAFKA_NODE_TEST_BINARY` names another build, such as an earlier release with which a test
+/// must fail.
+pub fn program() -> PathBuf {
+    std::env::var_os("KAFKA_NODE_TEST_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_kafka-node").into()).into()
 }
 
 /// Sends `signal` to `pid`. It is no error if the process has already exited.

@@ -9,6 +9,7 @@ mod entries;
 mod faults;
 mod jobs;
 mod last_copy;
+mod last_release;
 mod loopback;
 mod losses;
 mod migration;

@@ -1,6 +1,6 @@
 //! `[security] enabled` on real clusters: new ones, running ones under load, the way back, and on to Kafka 4.
 
-mod clients;
+pub mod clients;
 
 use std::fs;
 use std::path::Path;
