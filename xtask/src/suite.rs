@@ -7,7 +7,7 @@ mod results;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
@@ -19,11 +19,13 @@ use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCA
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::{files, package, testbed};
-use job::Job;
+use job::{Finished, Job};
 use results::Counts;
 
-/// The test programs that the step `test` runs. `kafka` and `sim` have steps of their own.
-const QUICK: [&str; 3] = ["functions", "processes", "system"];
+/// The test programs of the step `test` that often wait for child processes.
+const WAITING: [&str; 2] = ["processes", "system"];
+/// The test program of the step `test` that only computes, like those of core.
+const COMPUTING: &str = "functions";
 /// The optimised simulation. It has a build directory of its own, so it is built beside the other steps.
 pub const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
 /// The examples that tests run as child processes. The other examples are for benchmarks.
@@ -47,9 +49,12 @@ pub struct Options {
     /// Run the real clusters that are left out otherwise: faults, upgrades, the migration, secured clusters
     #[arg(long, conflicts_with = "only")]
     long: bool,
-    /// Run those clusters in addition to the other steps
+    /// Run those clusters and a node under systemd in addition to the other steps
     #[arg(long, conflicts_with = "long")]
     all: bool,
+    /// The step `package` does not build the program, which other tests are running
+    #[arg(long, hide = true)]
+    built: bool,
 }
 
 /// The steps of the test command, in the order in which they run.
@@ -64,10 +69,6 @@ enum Step {
     Build,
     /// All tests that need no Kafka, except the simulations
     Test,
-    /// cargo clippy; warnings are errors
-    Clippy,
-    /// Make both packages with the debug binary, and estimate the size of the release binary
-    Package,
     /// Build the last release of kafka-node from its commit, unless it is in the cache (only with --all, or if named)
     LastRelease,
     /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, also the long tests
@@ -76,13 +77,17 @@ enum Step {
     Long,
     /// Tests on real clusters with other releases of Kafka and other kinds of quorum (runs only if named)
     Variants,
+    /// cargo clippy; warnings are errors
+    Clippy,
+    /// Make both packages with the debug binary, and estimate the size of the release binary
+    Package,
+    /// One node under systemd in a container: start, kill -9, stop (needs root; only with --all, or if named)
+    Bed,
     /// The simulations
     Sim,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds
     /// it too)
     Size,
-    /// One node under systemd in a container: start, kill -9, stop (needs root; runs only if named)
-    Bed,
 }
 
 impl Step {
@@ -90,8 +95,8 @@ impl Step {
         match self {
             Step::Fetch | Step::Fmt | Step::Build | Step::Test | Step::Kafka => true,
             Step::Clippy | Step::Package | Step::Sim => true,
-            Step::LastRelease => all,
-            Step::Long | Step::Variants | Step::Size | Step::Bed => false,
+            Step::LastRelease | Step::Bed => all,
+            Step::Long | Step::Variants | Step::Size => false,
         }
     }
 }
@@ -101,7 +106,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let only = options.only.or(options.long.then_some(Step::Long));
     let is_chosen = |step: &Step| only.map_or(step.runs_unnamed(options.all), |only| only == *step);
     let steps = Step::value_variants().iter().copied().filter(is_chosen);
-    let mut suite = Suite::new(task, options.all);
+    let mut suite = Suite { all: options.all, alone: only.is_some(), built: options.built, ..Suite::new(task) };
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
         // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
@@ -118,7 +123,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 /// Runs the step `variants` for another task, and returns its note for the summary.
 pub fn variants(task: &Task) -> Result<String> {
     process::adopt_orphans()?;
-    let mut suite = Suite::new(task, false);
+    let mut suite = Suite::new(task);
     let done = suite.perform_and_sweep(Step::Variants);
     suite.end();
     done
@@ -160,6 +165,10 @@ struct Suite<'a> {
     task: &'a Task,
     /// The step `kafka` includes the long tests, so that the short ones fill the gaps between them.
     all: bool,
+    /// The run has only one step.
+    alone: bool,
+    /// Another run has built the program.
+    built: bool,
     /// The jobs of later steps, which already run beside the current one.
     early: BTreeMap<Step, Job>,
     variables: Option<Variables>,
@@ -173,8 +182,17 @@ struct Suite<'a> {
 type Variables = [(&'static str, PathBuf); 10];
 
 impl<'a> Suite<'a> {
-    fn new(task: &'a Task, all: bool) -> Self {
-        Self { task, all, early: BTreeMap::new(), variables: None, slowest: Vec::new(), panics: Vec::new() }
+    fn new(task: &'a Task) -> Self {
+        Self {
+            task,
+            all: false,
+            alone: true,
+            built: false,
+            early: BTreeMap::new(),
+            variables: None,
+            slowest: Vec::new(),
+            panics: Vec::new(),
+        }
     }
 
     /// A step that leaves processes running fails, even if it reported success.
@@ -209,20 +227,13 @@ impl<'a> Suite<'a> {
                 process::run(&mut cargo(task, &["fmt", "--all", "--check"]))?;
             }
             Step::Build => return self.follow(step, &mut build_all(task)),
-            Step::Test => {
-                // `cargo test` does not build the examples when tests are named.
-                process::run(&mut build_programs(task))?;
-                let mut targets = vec!["--workspace", "--lib", "--bin", "xtask"];
-                targets.extend(QUICK.iter().flat_map(|test| ["--test", test]));
-                let variables = self.variables()?;
-                return self.follow(step, tests(task, &targets).envs(variables));
-            }
-            Step::Clippy => {
-                add_component("clippy", "clippy");
-                process::run(&mut cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
-            }
+            Step::Test => return self.without_kafka(step),
+            Step::Clippy => return self.follow(step, &mut clippy(task)),
+            Step::Package if self.early.contains_key(&step) => return self.follow(step, &mut packages()?),
             Step::Package => {
-                process::run(&mut build_programs(task))?;
+                if !self.built {
+                    process::run(&mut build_programs(task))?;
+                }
                 return package::rehearse(task, &task.target.join("debug/kafka-node"));
             }
             Step::LastRelease => return Ok(last_release(task)?.display().to_string()),
@@ -237,6 +248,28 @@ impl<'a> Suite<'a> {
         Ok(String::new())
     }
 
+    /// The programs that only compute use the time in which the others wait. They have a lower priority, because the
+    /// others have time limits.
+    fn without_kafka(&mut self, step: Step) -> Result<String> {
+        let task = self.task;
+        // `cargo test` does not build the examples when tests are named.
+        process::run(&mut build_programs(task))?;
+        let mut waiting = vec!["--workspace", "--lib", "--bin", "xtask"];
+        waiting.extend(WAITING.iter().flat_map(|test| ["--test", test]));
+        let of_core = test_programs(&task.root.join("core/tests"));
+        let mut computing = vec!["--workspace", "--test", COMPUTING];
+        computing.extend(of_core.iter().flat_map(|test| ["--test", test]));
+        let variables = self.variables()?;
+        let first = self.start(step, tests(task, &waiting).envs(variables.clone()))?;
+        let mut beside = job::at_low_priority(tests(task, &computing).envs(variables));
+        let second = Job::start(&mut beside, &self.file(step, "computing.log"))?;
+        let (first, second) = (first.follow(io::stdout()), second.follow(io::stdout()));
+        let (first, second) = (first?, second?);
+        let status = if first.status.success() { second.status } else { first.status };
+        let both = Finished { status, time: first.time.max(second.time), output: first.output + &second.output };
+        self.judge(step, &both)
+    }
+
     /// Runs tests of the program `kafka`. Each test has a thread, and waits there for its share of the program's JVMs.
     fn on_kafka(&mut self, step: Step, filter: &[&str]) -> Result<String> {
         let mut command = tests(self.task, &["--workspace", "--test", "kafka"]);
@@ -249,7 +282,14 @@ impl<'a> Suite<'a> {
                 Err(failure) => self.task.print(format!("last release: {failure:#}")),
             }
         }
-        self.follow(step, &mut command)
+        let job = self.start(step, &mut command)?;
+        if !self.alone {
+            // cargo locks the target directory until the tests run, and must not wait for a job without priority.
+            job.wait_for("Running")?;
+            self.start_early(Step::Clippy, &mut job::at_lowest_priority(&clippy(self.task)))?;
+            self.start_early(Step::Package, &mut job::at_lowest_priority(&packages()?))?;
+        }
+        self.judge(step, &job.follow(io::stdout())?)
     }
 
     fn variables(&mut self) -> Result<Variables> {
@@ -270,20 +310,32 @@ impl<'a> Suite<'a> {
 
     /// Runs the command of a step, unless it was started early, and prints its output.
     fn follow(&mut self, step: Step, command: &mut Command) -> Result<String> {
-        let early = self.early.remove(&step);
-        let was_early = early.is_some();
-        let finished = early.map_or_else(|| self.start(step, command), Ok)?.follow(io::stdout())?;
+        let Some(early) = self.early.remove(&step) else {
+            let finished = self.start(step, command)?.follow(io::stdout())?;
+            return self.judge(step, &finished);
+        };
+        let finished = early.follow(io::stdout())?;
+        let note = self.judge(step, &finished)?;
+        let beside = format!("{} in all, beside the steps above", seconds(finished.time));
+        Ok(if note.is_empty() { beside } else { format!("{note}; {beside}") })
+    }
+
+    /// Keeps the slowest tests and the panics of a step. Returns its note, or fails with it.
+    fn judge(&mut self, step: Step, finished: &Finished) -> Result<String> {
         // The shells of shared JVMs begin to clean up only when the test program has ended.
         process::wait_for_descendants(&self.spared());
         let slowest = results::slowest(&finished.output, &files::read(self.file(step, "waits"))?);
         let line = |(time, test)| format!("{:<14} {:>8}  {test}", name(&step), seconds(time));
         self.slowest.extend(slowest.into_iter().map(line));
         self.panics.extend(results::panics(&finished.output));
-        let counts = (step != Step::Build).then(|| Counts::of(&finished.output));
-        let beside = was_early.then(|| format!("{} in all, beside the steps above", seconds(finished.time)));
-        let note = counts.iter().map(Counts::to_string).chain(beside).collect::<Vec<_>>().join("; ");
-        ensure!(finished.status.success(), "{command:?} exited ({}): {note}", finished.status);
-        ensure!(counts.is_none_or(|counts| counts.passed > 0), "{command:?} ran no tests");
+        let counts = Counts::of(&finished.output);
+        let has_tests = ![Step::Build, Step::Clippy, Step::Package].contains(&step);
+        let note = match has_tests {
+            true => counts.to_string(),
+            false => results::last_note(&finished.output).unwrap_or_default().to_owned(),
+        };
+        ensure!(finished.status.success(), "its command exited ({}) {note}", finished.status);
+        ensure!(!has_tests || counts.passed > 0, "no test has run");
         Ok(note)
     }
 
@@ -318,6 +370,25 @@ fn tests(task: &Task, targets: &[&str]) -> Command {
     let mut command = cargo(task, &["test", "--no-fail-fast", "--config", runner]);
     command.args(targets).args(["--", "-Zunstable-options", "--report-time"]);
     command
+}
+
+fn clippy(task: &Task) -> Command {
+    add_component("clippy", "clippy");
+    cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])
+}
+
+/// The step `package` in a process of its own, so that it can have another priority.
+fn packages() -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["test", "--only", "package", "--built"]);
+    Ok(command)
+}
+
+/// The names of the test programs in a directory `tests`.
+fn test_programs(directory: &Path) -> Vec<String> {
+    let entries = files::entries(directory).unwrap_or_default();
+    let is_program = |path: &&PathBuf| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").is_file();
+    entries.iter().filter(is_program).filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect()
 }
 
 /// Runs the simulations with all their schedules. An overflow in a decision fails them.
@@ -370,16 +441,9 @@ mod tests {
     }
 
     #[test]
-    fn every_test_program_has_a_step() -> Result<()> {
-        let entries = files::entries(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests"))?;
-        let is_program =
-            |path: &&PathBuf| path.extension().is_some_and(|it| it == "rs") || path.join("main.rs").is_file();
-        let mut found: Vec<_> =
-            entries.iter().filter(is_program).filter_map(|path| path.file_stem()?.to_str()).collect();
-        let mut known = [&QUICK[..], &["kafka", "sim"]].concat();
-        found.sort_unstable();
+    fn every_test_program_has_a_step() {
+        let mut known = [&WAITING[..], &[COMPUTING, "kafka", "sim"]].concat();
         known.sort_unstable();
-        assert_eq!(found, known);
-        Ok(())
+        assert_eq!(test_programs(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests")), known);
     }
 }

@@ -40,6 +40,14 @@ impl Job {
         Ok(Self { process, log: log.to_owned(), waiter })
     }
 
+    /// Waits until the command has printed `text`, or has exited.
+    pub fn wait_for(&self, text: &str) -> Result<()> {
+        while !self.waiter.is_finished() && !files::read(&self.log)?.contains(text) {
+            thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
     /// Copies the log to `out` from its beginning, until the command has exited.
     pub fn follow(self, mut out: impl Write) -> Result<Finished> {
         let mut log = File::open(&self.log).with_context(|| format!("open {}", self.log.display()))?;
@@ -69,19 +77,27 @@ impl Job {
 /// because with autogroups (sched(7)) a priority has no effect between sessions. `nice` is for kernels that refuse
 /// SCHED_IDLE.
 pub fn at_lowest_priority(command: &Command) -> Command {
-    let mut idle = Command::new("sh");
-    idle.args(["-c", r#"chrt --idle --pid 0 $$; exec nice -n 19 "$@""#, "sh"]);
-    idle.arg(command.get_program()).args(command.get_args());
+    through_shell(r#"chrt --idle --pid 0 $$; exec nice -n 19 "$@""#, command)
+}
+
+/// The same command, which yields to normal commands, but not to those at the lowest priority.
+pub fn at_low_priority(command: &Command) -> Command {
+    through_shell(r#"exec nice -n 10 "$@""#, command)
+}
+
+fn through_shell(script: &str, command: &Command) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script, "sh"]).arg(command.get_program()).args(command.get_args());
     if let Some(directory) = command.get_current_dir() {
-        idle.current_dir(directory);
+        shell.current_dir(directory);
     }
     for (name, value) in command.get_envs() {
         match value {
-            Some(value) => idle.env(name, value),
-            None => idle.env_remove(name),
+            Some(value) => shell.env(name, value),
+            None => shell.env_remove(name),
         };
     }
-    idle
+    shell
 }
 
 #[cfg(test)]

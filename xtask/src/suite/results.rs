@@ -61,6 +61,11 @@ pub fn panics(output: &str) -> Vec<String> {
     shown.map(|line| line.chars().take(PANIC_COLUMNS).collect()).collect()
 }
 
+/// The note of the last step in the summary of a run that has passed: `STEP ok 1.2 s  NOTE`.
+pub fn last_note(output: &str) -> Option<&str> {
+    Some(output.lines().rfind(|line| line.split_whitespace().nth(1) == Some("ok"))?.split_once(" s  ")?.1)
+}
+
 /// Whether a line only says that a test still runs. Most tests with JVMs say so while they wait for their turn.
 pub fn is_reminder(line: &[u8]) -> bool {
     line.starts_with(b"test ") && line.ends_with(b" has been running for over 60 seconds\n")
@@ -105,6 +110,12 @@ test result: nonsense
     #[test]
     fn results_are_counted_from_cargos_own_lines() {
         assert_eq!(Counts::of(OUTPUT), Counts { passed: 6, failed: 1, ignored: 1 });
+    }
+
+    #[test]
+    fn the_note_of_a_step_is_read_from_the_summary() {
+        let output = "[   9.1 s] == summary ==\npackage        ok         9.1 s  about 5 bytes\n";
+        assert_eq!((last_note(output), last_note("package  FAILED  9.1 s  repeat")), (Some("about 5 bytes"), None));
     }
 
     #[test]
