@@ -52,6 +52,9 @@ pub struct Options {
     /// Run those clusters and a node under systemd in addition to the other steps
     #[arg(long, conflicts_with = "long")]
     all: bool,
+    /// Afterwards replace this directory by a target directory with only the compiled libraries
+    #[arg(long, value_name = "DIR", hide = true)]
+    keep_libraries: Option<PathBuf>,
     /// The step `package` does not build the program, which other tests are running
     #[arg(long, hide = true)]
     built: bool,
@@ -117,6 +120,12 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         suite.perform_and_sweep(step)
     });
     suite.end();
+    // They only save time, so the run does not fail without them.
+    if let Some(place) = &options.keep_libraries
+        && let Err(failure) = check_interrupt().and_then(|()| fetch::libraries::keep(task, place))
+    {
+        task.print(format!("the libraries were not kept for the next run: {failure:#}"));
+    }
     done
 }
 
