@@ -41,7 +41,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 ];
 
 /// A scenario: its name for `--only`, its time limit in seconds (on a machine that may compile at the same time), and
-/// its function. `docs/development/testing.md` says what each one proves.
+/// its function. `docs/development/testbed.md` says what each one proves.
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
@@ -328,10 +328,10 @@ mod tests {
     fn names_are_unique_and_documented_and_unknown_ones_are_refused() {
         let names: std::collections::BTreeSet<&str> = ALL.iter().map(|scenario| scenario.0).collect();
         assert_eq!(names.len(), ALL.len());
-        let page = include_str!("../../../docs/development/testing.md");
+        let page = include_str!("../../../docs/development/testbed.md");
         assert!(
             names.iter().all(|name| page.contains(name)),
-            "docs/development/testing.md says what each of {names:?} proves"
+            "docs/development/testbed.md says what each of {names:?} proves"
         );
         let refusal = chosen(&["nonsense".to_owned()], None, &Settings::of(3)).unwrap_err();
         assert!(refusal.to_string().contains("choose one of: install, status"));
