@@ -47,6 +47,33 @@ fn a_dead_machine_is_fenced_once_and_in_time() {
     }
 }
 
+/// A supervisor whose session was on the dead machine's ZooKeeper server needs up to 6 s to reconnect. Of three nodes,
+/// the other survivor is no majority without it.
+#[test]
+fn a_supervisor_that_has_to_reconnect_delays_the_fencing() {
+    for mut world in clusters(&[3]) {
+        let reconnects = world.now + 6 * SEC;
+        world.nodes[0].disconnected_until = reconnects;
+        world.power_off(1);
+        world.run(20 * SEC);
+        let [(at, 1)] = world.fenced[..] else { panic!("{:?}", world.fenced) };
+        // It must see the challenge unanswered for 3 s itself.
+        let expected = reconnects + 3 * SEC..reconnects + 4 * SEC;
+        assert!(expected.contains(&at), "{} ms after it has reconnected", (at - reconnects) / MS);
+    }
+}
+
+/// The presence of the dead node expires after 10 s. Without it there is no challenge, and so no proof of the death.
+#[test]
+fn a_dead_machine_is_left_to_kafka_if_its_presence_expires_before_the_proof() {
+    for mut world in clusters(&[3]) {
+        world.nodes[0].disconnected_until = world.now + 9 * SEC;
+        world.power_off(1);
+        world.run(20 * SEC);
+        assert_eq!((world.reported(0, 1), world.fenced), (Some(false), vec![]));
+    }
+}
+
 #[test]
 fn a_split_between_sites_fences_neither_side() {
     for link in [Link::Drops, Link::Fails] {
