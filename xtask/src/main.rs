@@ -47,8 +47,8 @@ enum Command {
     Rpm(package::Options),
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
     Deb(package::Options),
-    /// Before a release: build the packages for x86_64 and aarch64, check their limits, and test them in the test bed
-    /// or under emulation (needs root)
+    /// Before a release: build and check the packages, and run every scenario of the test bed; continues where it
+    /// stopped (takes hours, needs root)
     ReleaseCheck(release::Options),
     /// Renew the output and the picture in README.md, from three nodes on this machine (needs Chromium)
     Readme,

@@ -9,18 +9,21 @@ mod power;
 mod scenarios;
 mod witness;
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use clap::{Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 
-use crate::files;
 use crate::package::Family;
 use crate::task::{Task, seconds};
-use bed::{Bed, Settings};
+use crate::{cargo, files, process};
+use bed::Bed;
+pub use bed::{Kafka, Layout, NODES, Settings, Suite};
 use install::Source;
-use scenarios::Scenario;
+#[cfg(test)]
+pub use scenarios::names as scenario_names;
+pub use scenarios::{Scenario, chosen};
 
 /// The maximum time of a node's shutdown, including the stop of Kafka.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(120);
@@ -33,24 +36,6 @@ pub struct Options {
     bed: String,
     #[command(subcommand)]
     command: Command,
-}
-
-impl Options {
-    /// The options of `cargo xtask testbed --bed BED test --package PACKAGE MORE`.
-    pub fn of_test(bed: &str, package: &Path, more: &str) -> Result<Self> {
-        bed::check_name(bed)?;
-        let package = package.to_string_lossy();
-        let words = ["testbed", "--bed", bed, "test", "--package", &package].into_iter().chain(more.split(' '));
-        Ok(Self::from_arg_matches(&Self::augment_args(clap::Command::new("testbed")).try_get_matches_from(words)?)?)
-    }
-
-    /// The number of scenarios that these options run with such a package.
-    #[cfg(test)]
-    pub fn scenarios(&self, family: Family) -> Result<usize> {
-        let Command::Test { only, settings, .. } = &self.command else { return Ok(0) };
-        settings.check()?;
-        Ok(scenarios::chosen(only, Some(family), settings)?.len())
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -167,7 +152,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
             settings.check()?;
             bed.throughput = *throughput;
             bed.program = source.program(task, settings.root)?;
-            let scenarios = scenarios::chosen(only, bed.family(), settings)?;
+            let scenarios = chosen(only, bed.family(), settings)?;
             // First remove a bed with other settings, or the remains of a crashed run.
             if bed.settings != *settings && bed.settings.nodes != 0 {
                 down(&bed, false)?;
@@ -180,15 +165,30 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The short test for `cargo xtask test --only bed`: one node and one scenario, on its own bed.
+/// The step `bed` of `cargo xtask test`: one node and one scenario, with an RPM of the debug binary.
 pub fn short(task: &Task) -> Result<()> {
+    // After the step `build` this compiles nothing. Without it, `--only bed` could test an outdated binary.
+    process::run(&mut cargo::cargo(task, &["build", "--workspace", "--bin", "kafka-node", "--example", "pages"]))?;
+    let binary = cargo::stripped(task, &task.target.join("debug/kafka-node"))?;
+    let package = install::package(task, Family::Rpm, Some(binary), 1)?;
+    test_on_fresh_bed(task, "short", Settings::of(1), package, &[scenarios::SHORT])
+}
+
+/// Runs scenarios with this package, on a bed that has nothing left of an earlier run. Then removes the bed.
+pub fn test_on_fresh_bed(
+    task: &Task,
+    name: &str,
+    settings: Settings,
+    package: PathBuf,
+    scenarios: &[Scenario],
+) -> Result<()> {
     install::prepare(task)?;
-    let mut bed = Bed::found(task, "short")?;
+    let mut bed = Bed::found(task, name)?;
     let _lock = bed.lock()?;
     down(&bed, false)?;
-    bed.settings = Settings::of(1);
-    bed.program = install::package(task, Family::Rpm, Some(crate::cargo::kafka_node(task, "fast")?), 1)?;
-    test(&bed, &[scenarios::SHORT], false)
+    bed.settings = settings;
+    bed.program = package;
+    test(&bed, scenarios, false)
 }
 
 /// Runs scenarios, then removes the bed unless `keep` is set.

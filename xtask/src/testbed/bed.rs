@@ -159,7 +159,7 @@ pub struct Bed<'a> {
     pub throughput: u32,
 }
 
-pub(super) fn check_name(name: &str) -> Result<()> {
+fn check_name(name: &str) -> Result<()> {
     let good = (1..=6).contains(&name.len()) && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     ensure!(good, "invalid bed name {name:?}: use one to six lowercase letters and digits");
     Ok(())

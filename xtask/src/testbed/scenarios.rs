@@ -6,6 +6,7 @@ mod ansible;
 mod apply;
 mod disk;
 mod howto;
+mod lost_machine;
 mod migration;
 mod outage;
 mod package;
@@ -13,6 +14,7 @@ mod readme;
 mod release;
 mod rolling;
 mod secure;
+mod short;
 mod takeover;
 mod unit;
 
@@ -45,7 +47,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 52] = [
+const ALL: [Scenario; 53] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -58,8 +60,9 @@ const ALL: [Scenario; 52] = [
     ("partition", 300, outage::partition),
     ("reboot", 300, outage::reboot),
     ("quorumless", 420, outage::quorumless),
-    ("machine-off", 600, outage::machine_off),
-    ("cable-out", 600, outage::cable_out),
+    ("machine-off", 600, lost_machine::machine_off),
+    ("controller-cut-off", 420, lost_machine::controller_cut_off),
+    ("cable-out", 600, lost_machine::cable_out),
     ("power-cut", 300, outage::power_cut),
     ("power-cut-all", 480, outage::power_cut_all),
     ("old-kernel", 420, outage::old_kernel),
@@ -101,7 +104,13 @@ const ALL: [Scenario; 52] = [
 ];
 
 /// The short test: one node, one scenario.
-pub const SHORT: Scenario = ("short", 180, unit::short);
+pub const SHORT: Scenario = ("short", 420, short::one_node);
+
+/// The names of all scenarios.
+#[cfg(test)]
+pub fn names() -> impl Iterator<Item = &'static str> {
+    ALL.into_iter().map(|(name, ..)| name)
+}
 
 /// The scenarios with these names, or all that can run on this bed if there are no names.
 pub fn chosen(names: &[String], package: Option<Family>, settings: &Settings) -> Result<Vec<Scenario>> {
@@ -120,7 +129,9 @@ pub fn chosen(names: &[String], package: Option<Family>, settings: &Settings) ->
 /// The reason why a scenario cannot run on a bed.
 fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<&'static str> {
     let Settings { kafka, combined, dynamic, .. } = *settings;
-    let needs_zookeeper = name.starts_with("takeover") || name.starts_with("migrate") || name == "restore";
+    let needs_zookeeper = name.starts_with("takeover")
+        || name.starts_with("migrate")
+        || ["restore", "controller-cut-off"].contains(&name);
     match name {
         "upgrade" | "remove" if package.is_none() => Some("needs a package"),
         "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
@@ -326,7 +337,7 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_documented_and_unknown_ones_are_refused() {
-        let names: std::collections::BTreeSet<&str> = ALL.iter().map(|scenario| scenario.0).collect();
+        let names: std::collections::BTreeSet<&str> = names().collect();
         assert_eq!(names.len(), ALL.len());
         let page = include_str!("../../../docs/development/testbed.md");
         assert!(
@@ -347,7 +358,7 @@ mod tests {
         assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
         assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs --combined"));
         for (package, settings, missing) in
-            [(deb, zookeeper, 2), (rpm, zookeeper, 5), (None, zookeeper, 5), (rpm, kraft, 17), (rpm, combined, 17)]
+            [(deb, zookeeper, 2), (rpm, zookeeper, 5), (None, zookeeper, 5), (rpm, kraft, 18), (rpm, combined, 18)]
         {
             assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
         }

@@ -26,7 +26,7 @@ const OWN: [(Resource<'static>, &str, &str); 2] = [
     (Resource::Topic(BALLAST), "leader.replication.throttled.replicas", "0:1"),
 ];
 /// In place of a new disk, a directory on the node's disk is mounted.
-const MOUNT: &str = "\
+pub(super) const MOUNT: &str = "\
 mkdir -p /data/disk3 /data2
 grep -q disk3 /etc/fstab || echo '/data/disk3 /data2 none bind 0 0' >>/etc/fstab
 mountpoint -q /data2 || mount /data2";

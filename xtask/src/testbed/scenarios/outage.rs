@@ -1,5 +1,4 @@
-//! JVMs that crash; nodes that reboot or lose their power; machines that vanish without closing their connections; and
-//! a kernel as old as that of CentOS 7.
+//! JVMs that crash; nodes that reboot, lose their power or are partitioned; and a kernel as old as that of CentOS 7.
 
 use std::time::{Duration, Instant};
 
@@ -8,16 +7,12 @@ use anyhow::{Context, Result, ensure};
 use super::gaps_once_all_are_written;
 use super::unit::kill_and_stop;
 use crate::load::{IDEMPOTENT, Load};
-use crate::task::{now, seconds, sleep};
+use crate::task::{now, seconds};
 use crate::testbed::bed::{Bed, Node};
 use crate::testbed::{network, power};
 
 /// The records of this many seconds must be written while a node is partitioned: longer than a session timeout of 18 s.
 const PARTITIONED_SECONDS: usize = 25;
-/// Settings of a producer that finds the new leaders of a dead broker's partitions within seconds, as in
-/// `docs/failures.md`.
-const QUICK: &str =
-    "retries=2147483647\nrequest.timeout.ms=8000\ndelivery.timeout.ms=120000\nmetadata.max.age.ms=5000\n";
 
 /// Kills the JVMs of a node under load: first those of a follower of the quorum, then those of its leader.
 pub fn crash(bed: &Bed<'_>) -> Result<String> {
@@ -127,42 +122,6 @@ pub fn power_cut_all(bed: &Bed<'_>) -> Result<String> {
     });
     let cost = bed.finish_load(load, done)?;
     Ok(format!("all ready {} after their boot; {cost}", seconds(ready)))
-}
-
-/// Cuts the power of each node in turn, including the leader of the quorum.
-pub fn machine_off(bed: &Bed<'_>) -> Result<String> {
-    lose_each_node(bed, |node| node.cut(), |node| node.on())
-}
-
-/// Unplugs the cable of each node in turn. Its broker must register again automatically.
-pub fn cable_out(bed: &Bed<'_>) -> Result<String> {
-    lose_each_node(bed, |node| network::plug(node, false), |node| network::plug(node, true))
-}
-
-fn lose_each_node(
-    bed: &Bed<'_>,
-    gone: impl Fn(Node<'_>) -> Result<()>,
-    back: impl Fn(Node<'_>) -> Result<()>,
-) -> Result<String> {
-    let mut load = bed.clients(QUICK)?;
-    let mut words = Vec::new();
-    let done = bed.nodes().try_for_each(|node| {
-        // A broker whose session expired can lead again only a moment after it is in sync.
-        bed.wait("the first replica of every partition to be its leader", || load.tools.elect_preferred())?;
-        let leads = node.leads_quorum()?;
-        let (from, begun) = (now(), Instant::now());
-        gone(node)?;
-        let (led, elsewhere) = gaps_once_all_are_written(&mut load, from, node)?;
-        let who = if leads { " (the quorum's leader)" } else { "" };
-        words.push(format!("{node}{who}: partitions led elsewhere {elsewhere:.1} s, its own {led:.1} s"));
-        bed.task.print(format!("vanish: {}", words[words.len() - 1]));
-        // Wait until the session of the node has certainly expired.
-        sleep(Duration::from_secs(10).saturating_sub(begun.elapsed()))?;
-        back(node)?;
-        bed.in_sync()
-    });
-    bed.finish_load(load, done)?;
-    Ok(words.join("; "))
 }
 
 /// Runs one node with no system call newer than Linux 3.10.

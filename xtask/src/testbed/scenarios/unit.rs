@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use crate::load::PLAIN;
 use crate::task::seconds;
 use crate::testbed::bed::{Bed, Node};
-use crate::testbed::{self, install, power};
+use crate::testbed::{self, install};
 
 /// The maximum exposure that `systemd-analyze security` may report: with all settings, and with those that systemd 219
 /// knows. Without any hardening it reports 9.2.
@@ -117,14 +117,6 @@ pub fn hangs(bed: &Bed<'_>) -> Result<String> {
     let back = signal_supervisor(bed.node(2), "STOP")?;
     bed.node(2).verified()?;
     Ok(format!("ready again {} after SIGSTOP", seconds(back)))
-}
-
-/// The short test: one node, one pass.
-pub fn short(bed: &Bed<'_>) -> Result<String> {
-    power::all_on(bed)?;
-    let times = install::all_nodes(bed)?;
-    bed.node(1).shell("kafka-node status")?;
-    Ok(format!("{times}, {}", kill_and_stop(bed.node(1))?))
 }
 
 /// A successful reload, and one that must fail.

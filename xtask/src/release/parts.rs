@@ -1,0 +1,141 @@
+//! The parts of the release check. The scenarios of each bed are divided automatically, so a new scenario needs no edit
+//! here if it fits the bed with ZooKeeper.
+
+use std::fmt;
+
+use anyhow::{Result, ensure};
+
+use crate::package::{Arch, Family};
+use crate::testbed::{self, Kafka, Layout, NODES, Scenario, Settings, Suite};
+
+/// The time limits of a part's scenarios add up to at most this many seconds, which is the limit of the longest one.
+const PART_LIMIT: u64 = 3600;
+
+/// The scenarios that run again with KRaft, and with combined nodes. Some of the latter fit no other bed.
+const KRAFT: [&str; 8] =
+    ["install", "crash", "old-kernel", "roll-reboot", "apply-quorum", "secure", "upgrade", "remove"];
+const COMBINED: [&str; 4] = ["install", "crash", "replace-disk", "takeover-combined"];
+
+/// Work that passes or fails as a whole, and needs no other part to run before it.
+#[derive(Debug)]
+pub struct Part {
+    pub name: String,
+    pub work: Work,
+}
+
+#[derive(Debug)]
+pub enum Work {
+    Build,
+    Package(Family, Arch),
+    Emulate,
+    Variants,
+    /// Scenarios on a fresh bed, with the package for x86_64.
+    Bed {
+        family: Family,
+        settings: Settings,
+        scenarios: Vec<Scenario>,
+    },
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Work::Build => write!(f, "compile for both architectures"),
+            Work::Package(Family::Rpm, arch) => write!(f, "build the RPM for {arch}, and check its limits"),
+            Work::Package(Family::Deb, arch) => write!(f, "build the .deb for {arch}, and check its limits"),
+            Work::Emulate => write!(f, "test the binary for aarch64 under emulation"),
+            Work::Variants => write!(f, "the variants of the long tests on real clusters"),
+            Work::Bed { scenarios, .. } => {
+                let names: Vec<&str> = scenarios.iter().map(|(name, ..)| *name).collect();
+                write!(f, "{}", names.join(", "))
+            }
+        }
+    }
+}
+
+/// All parts, in the order in which they run.
+pub fn all() -> Result<Vec<Part>> {
+    let without_bed = [
+        ("build", Work::Build),
+        ("rpm", Work::Package(Family::Rpm, Arch::X86_64)),
+        ("deb", Work::Package(Family::Deb, Arch::X86_64)),
+        ("rpm-aarch64", Work::Package(Family::Rpm, Arch::Aarch64)),
+        ("deb-aarch64", Work::Package(Family::Deb, Arch::Aarch64)),
+        ("emulated", Work::Emulate),
+        ("variants", Work::Variants),
+    ];
+    let zookeeper = Settings::of(NODES);
+    let kraft = Settings { kafka: Kafka::Four, cgroup: Layout::Unified, ..zookeeper };
+    let combined = Settings { kafka: Kafka::Three, combined: true, dynamic: true, root: Suite::Bullseye, ..zookeeper };
+    let mut parts = Vec::from(without_bed.map(|(name, work)| Part { name: name.to_owned(), work }));
+    parts.extend(on_bed("zookeeper", Family::Deb, zookeeper, &[])?);
+    parts.extend(on_bed("kraft", Family::Rpm, kraft, &KRAFT)?);
+    parts.extend(on_bed("combined", Family::Rpm, combined, &COMBINED)?);
+    Ok(parts)
+}
+
+/// Fails if one of the names is not that of a part.
+pub fn check_names(parts: &[Part], names: &[String]) -> Result<()> {
+    let known: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
+    for name in names {
+        ensure!(known.contains(&name.as_str()), "there is no part {name}; choose one of: {}", known.join(", "));
+    }
+    Ok(())
+}
+
+/// The parts `BED-1`, `BED-2`, .. with the named scenarios, or with all that fit the bed if there are no names.
+fn on_bed(bed: &str, family: Family, settings: Settings, names: &[&str]) -> Result<Vec<Part>> {
+    settings.check()?;
+    let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+    let mut groups: Vec<Vec<Scenario>> = Vec::new();
+    for scenario in testbed::chosen(&names, Some(family), &settings)? {
+        match groups.last_mut() {
+            Some(group) if time_limit(group) + time_limit(&[scenario]) <= PART_LIMIT => group.push(scenario),
+            _ => groups.push(vec![scenario]),
+        }
+    }
+    let part =
+        |(scenarios, number)| Part { name: format!("{bed}-{number}"), work: Work::Bed { family, settings, scenarios } };
+    Ok(groups.into_iter().zip(1..).map(part).collect())
+}
+
+fn time_limit(scenarios: &[Scenario]) -> u64 {
+    scenarios.iter().map(|(_, limit, _)| limit).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn scenarios(part: &Part) -> &[Scenario] {
+        if let Work::Bed { scenarios, .. } = &part.work { scenarios } else { &[] }
+    }
+
+    #[test]
+    fn no_scenario_of_the_test_bed_is_left_out() -> Result<()> {
+        let run: BTreeSet<&str> = all()?.iter().flat_map(scenarios).map(|(name, ..)| *name).collect();
+        let missing: Vec<&str> = testbed::scenario_names().filter(|name| !run.contains(name)).collect();
+        assert!(missing.is_empty(), "add {missing:?} to a bed in {}", file!());
+        Ok(())
+    }
+
+    #[test]
+    fn no_part_may_take_longer_than_the_limit() -> Result<()> {
+        for part in all()? {
+            assert!(time_limit(scenarios(&part)) <= PART_LIMIT, "{}: {}", part.name, part.work);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn names_are_unique_and_unknown_ones_are_refused() -> Result<()> {
+        let parts = all()?;
+        assert_eq!(parts.iter().map(|part| &part.name).collect::<BTreeSet<_>>().len(), parts.len());
+        check_names(&parts, &["variants".into(), "kraft-1".into()])?;
+        let refusal = check_names(&parts, &["kraft".into()]).unwrap_err().to_string();
+        assert!(refusal.starts_with("there is no part kraft; choose one of: build, rpm"), "{refusal}");
+        Ok(())
+    }
+}
