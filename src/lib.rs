@@ -19,6 +19,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod config;
+pub mod examination;
 pub mod inspection;
 pub mod jvm;
 pub mod logs;

@@ -12,26 +12,23 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::checks::{
-    DATA_LOG_DIR, DirectoryState, PeerPort, TOO_MANY_VOTERS, Weight, data_directories, preflight, survey,
-};
+use crate::checks::{DATA_LOG_DIR, DirectoryState, PeerPort, Weight, data_directories, preflight, survey};
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::preconditions::security_phase::with_all_ports;
-use crate::config::{Config, METADATA_DIR, QuorumKind, Running, StartedWith, has_both_roles};
+use crate::config::{Config, METADATA_DIR, Running, StartedWith, has_both_roles};
+use crate::examination::{self, Examiner, Occasion, Summary, plan_here};
 use crate::jvm::pending::compare;
-use crate::jvm::restart_check::{check_jvms, check_next_start, check_state_dir};
 use crate::jvm::{RunFile, find_process, started};
 use crate::machine::host::{HostRoot, facts};
-use crate::machine::installed::successor_runs;
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::release_of;
 use crate::machine::programs::SystemPrograms;
 use crate::membership::ensemble::server_data;
 use crate::membership::had_replicas;
+use crate::model::ObjectionCode::{FilesInvalid, MetadataDirectoryRemoved, NodeNotExamined, NodeUnresolved};
 use crate::model::Role;
-use crate::plan::diff::{BOOTSTRAP, Difference, OPTION};
-use crate::plan::make;
+use crate::plan::diff::{Difference, OPTION};
 use crate::plan::properties::parse;
 use crate::workflow::setup::RootUnit;
 
@@ -43,46 +40,59 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// The answers of all nodes share one document, so each restart has few reasons of at most this many bytes.
 const REASONS: usize = 3;
 const REASON_LENGTH: usize = 120;
-const NOT_MOUNTED: &str = "which is not mounted";
+
+/// What a node finds without the network.
+struct Local {
+    report: NodeReport,
+    /// The configuration of the files, if they are valid.
+    files: Option<Config>,
+    /// A new directory is on a disk that is not mounted.
+    lacks_a_disk: bool,
+}
 
 /// Compares the files with what runs. `loaded` is the configuration of the supervisor.
 pub async fn examine(loaded: &Config) -> NodeReport {
     let own = loaded.clone();
-    let (mut report, config) = spawn_blocking(move || examine_machine(&own)).await.unwrap_or_else(|error| {
-        let problems = vec![format!("cannot examine this node (a bug in kafka-node; report it): {error}")];
-        (NodeReport { node: loaded.this_node().name.to_string(), problems, ..NodeReport::default() }, None)
+    let local = spawn_blocking(move || examine_machine(&own)).await.unwrap_or_else(|error| {
+        let mut report = NodeReport { node: loaded.this_node().name.to_string(), ..NodeReport::default() };
+        let text = format!("cannot examine this node (a bug in kafka-node; report it): {error}");
+        report.add_problem(NodeNotExamined.because(text));
+        Local { report, files: None, lacks_a_disk: false }
     });
-    if let Some(config) = config {
+    let Local { mut report, files, lacks_a_disk } = local;
+    if let Some(config) = files {
         let running = loaded.as_running(&loaded.origin.running);
         let unit = RootUnit { running: &running, files: &config };
         (report.setup, ()) = tokio::join!(unit.list(None), try_ports(&mut report, &config));
         // The unit does not know the mount points of earlier starts.
-        report.setup.provides_files &= !report.needs_setup.iter().any(|reason| reason.ends_with(NOT_MOUNTED));
+        report.setup.provides_files &= !lacks_a_disk;
         report.notes.extend(report.limits_for_moving_clients().filter(|_| config.security.enabled));
     }
     report
 }
 
-/// The report without the network, and the configuration of the files if they are valid. Blocks.
-fn examine_machine(loaded: &Config) -> (NodeReport, Option<Config>) {
+/// Blocks.
+fn examine_machine(loaded: &Config) -> Local {
     let running = started::running(loaded);
     let mut report = of_running(loaded, &running);
     let config = load_in_phase(&loaded.origin.source());
     report.needs_reload = !config.as_ref().is_ok_and(|config| config.origin.has_same_content(&loaded.origin));
+    let mut lacks_a_disk = false;
     match &config {
         Ok(config) => {
             report.fingerprint.clone_from(&config.fingerprint);
             let new = config.nodes.iter().filter(|node| loaded.nodes.iter().all(|known| known.name != node.name));
             report.new_nodes = new.map(|node| node.name.to_string()).collect();
             examine_data(&mut report, config);
-            examine_directories(&mut report, &loaded.as_running(&running), config, &running);
-            let checked = examine_jvms(&mut report, loaded, config, &running);
-            report.problems.extend(checked.err().into_iter().chain(successor_runs().err()));
+            let old = loaded.as_running(&running);
+            lacks_a_disk = examine_new_directories(&mut report, &old, config);
+            examine_removed_directories(&mut report, &old, config, &running);
+            examine_jvms(&mut report, loaded, config);
             super::securing::node::examine(&mut report, config, &running);
         }
-        Err(error) => report.problems.push(error.one_line().to_owned()),
+        Err(error) => report.add_problem(FilesInvalid.because(error.one_line())),
     }
-    (report, config.ok().map(|config| with_all_ports(&config)))
+    Local { report, files: config.ok().map(|config| with_all_ports(&config)), lacks_a_disk }
 }
 
 /// What runs, without a look at the files. Blocks.
@@ -123,63 +133,74 @@ fn examine_data(report: &mut NodeReport, files: &Config) {
     report.ids.extend(down.filter_map(|role| Some((role, stored_id(files, role)?))));
     report.server_data = node.roles.zookeeper.then(|| server_data(files)).flatten();
     // The command of kafka-node 0.3.0 does not read the ids.
-    report.problems.extend(NodeReport::wrong_id(&report.ids, node));
+    if let Some(problem) = NodeReport::wrong_id(&report.ids, node) {
+        report.add_problem(problem);
+    }
 }
 
 /// `old` is the configuration as the JVMs run with it. Only new directories count: a broker may run without one
-/// whose disk has failed.
-fn examine_directories(report: &mut NodeReport, old: &Config, new: &Config, running: &Running) {
+/// whose disk has failed. Returns whether one of them is on a disk that is not mounted.
+fn examine_new_directories(report: &mut NodeReport, old: &Config, new: &Config) -> bool {
+    let mut lacks_a_disk = false;
     let used: Vec<PathBuf> = report.runs.iter().flat_map(|role| data_directories(old, *role)).map(|it| it.1).collect();
     for role in new.this_node().jvms() {
         let found = preflight::directories(new, role, |path| !used.iter().any(|used| used == path));
         // ZooKeeper creates its `dataLogDir`.
         for found in found.into_iter().filter(|it| it.key != DATA_LOG_DIR) {
             let what = match (&found.unmounted, &found.state) {
-                (Some(mount), _) => format!("is on {mount}, {NOT_MOUNTED}"),
+                (Some(mount), _) => format!("is on {mount}, which is not mounted"),
                 (None, DirectoryState::Usable) => continue,
                 (None, DirectoryState::Missing | DirectoryState::Dangling(_)) => "does not exist".to_owned(),
                 (None, _) => "cannot be read and written by the service".to_owned(),
             };
+            lacks_a_disk |= found.unmounted.is_some();
             report.needs_setup.push(format!("{} {} {what}", found.key, found.path.display()));
         }
     }
     let forbidden = survey::forbidden(&HostRoot::machine(), new, &mut SystemPrograms(LIMIT));
     report.needs_setup.extend(forbidden.into_iter().filter(|it| it.weight == Weight::Refuse).map(|it| it.text));
+    lacks_a_disk
+}
+
+fn examine_removed_directories(report: &mut NodeReport, old: &Config, new: &Config, running: &Running) {
     let Some(broker) = running.jvm(Role::Kafka) else { return };
     let removed = || old.kafka.log_dirs.iter().filter(|path| !new.kafka.log_dirs.contains(path));
     report.removed_directories = removed().map(|path| path.display().to_string()).collect();
     let metadata = property(broker, METADATA_DIR).map(Path::new).or(old.kafka.log_dirs.first().map(Path::new));
     if let Some(path) = removed().find(|path| is_combined(broker) && Some(path.as_path()) == metadata) {
-        report.problems.push(format!(
+        report.add_problem(MetadataDirectoryRemoved.because(format!(
             "{} has the metadata log of this node's controller, which cannot be moved: keep it in [kafka] log_dirs",
             path.display()
-        ));
+        )));
     }
 }
 
-/// Finds the restarts. Fails with the first reason against them or against a reload, except for those that the
-/// stages of `apply` remove: a change of ZooKeeper's voters, and replicas in a removed directory.
-fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config, running: &Running) -> Result<(), String> {
-    files.require_secrets()?;
-    check_state_dir(files, std::slice::from_ref(&loaded.paths.state_dir))?;
-    check_jvms(files)?;
-    let config = files.at_end_of_change();
-    let facts = facts(&config, &HostRoot::machine()).map_err(|error| error.to_string())?;
-    let plan = make(config, facts);
-    let (config, found) = (&plan.config, compare(&plan)?);
-    let restart = |role| Restart { role, reasons: reasons(found.differences.iter().filter(|it| it.role == role)) };
-    report.restarts = found.restarts().into_iter().map(restart).collect();
-    let is_static = config.uses_controllers() && config.controller.quorum == QuorumKind::Static;
-    if is_static && preflight::changed_voters(config, Role::Controller).is_some() {
-        return Err(TOO_MANY_VOTERS.to_owned());
+/// Finds the restarts, and the reasons against them or against a reload.
+fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config) {
+    let plan = match plan_here(files.at_end_of_change()) {
+        Ok(plan) => plan,
+        Err(finding) => return report.add_problem(finding.objection()),
+    };
+    let node = files.this_node();
+    let examiner = Examiner {
+        has_new_role: node.roles.iter().any(|role| !loaded.this_node().roles.has(role)),
+        ..Examiner::in_service(ask_directly, vec![loaded.paths.state_dir.clone()])
+    };
+    let occasion = if node.leaves { Occasion::Leave } else { Occasion::Apply };
+    let Summary { refusals, warnings } = Summary::of(&examination::examine(&plan, occasion, &examiner));
+    if refusals.is_empty() {
+        report.notes.extend(warnings);
     }
-    // A reload starts the JVM of a new role.
-    let has_new_role = files.this_node().roles.iter().any(|role| !loaded.this_node().roles.has(role));
-    if !files.this_node().leaves && (!report.restarts.is_empty() || has_new_role) {
-        config.check_rolling(running)?;
+    refusals.into_iter().for_each(|refusal| report.add_problem(refusal));
+
+    // Without its secrets every JVM would seem changed.
+    if files.require_secrets().is_err() {
+        return;
     }
-    report.notes.extend(check_next_start(&plan, ask_directly)?);
-    Ok(())
+    match compare(&plan) {
+        Ok(found) => report.restarts = found.restarts().into_iter().map(|it| restart(it, &found.differences)).collect(),
+        Err(error) => report.add_problem(NodeNotExamined.because(error)),
+    }
 }
 
 /// Connects to the ports that this node needs. A refused connection is fine: the JVM may not run yet.
@@ -200,12 +221,11 @@ async fn try_ports(report: &mut NodeReport, config: &Config) {
             Ok(Ok(Ok(_) | Err(NoConnection::Refused))) => {}
             Ok(Ok(Err(NoConnection::Unresolvable(_)))) if !node.leaves => {
                 let problem = format!("the address of {} does not resolve: add it to /etc/hosts or DNS", node.name);
-                report.problems.push(problem);
+                report.add_problem(NodeUnresolved.because(problem));
             }
             Ok(_) | Err(_) => report.blocked_by.push(node.name.to_string()),
         }
     }
-    report.problems.dedup();
     report.blocked_by.dedup();
 }
 
@@ -237,6 +257,15 @@ fn servers(server: &StartedWith, own: u8) -> Vec<u8> {
     if ids.is_empty() { vec![own] } else { ids }
 }
 
+fn restart(role: Role, differences: &[Difference]) -> Restart {
+    let mut own: Vec<&Difference> = differences.iter().filter(|difference| difference.role == role).collect();
+    // Both lists are cut off. kafka-node 0.4.0 looks for these keys in the reasons.
+    own.sort_by_key(|difference| !Restart::DECISIVE_KEYS.contains(&difference.what.as_str()));
+    let of_properties = own.iter().filter(|it| it.what != OPTION && it.what.len() <= REASON_LENGTH);
+    let keys = of_properties.take(Restart::MOST_KEYS).map(|difference| difference.what.clone()).collect();
+    Restart { role, reasons: reasons(own.into_iter()), keys: Some(keys) }
+}
+
 fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String> {
     let short = |difference: &Difference| {
         let text = difference.to_string();
@@ -244,8 +273,6 @@ fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String>
         if text.len() > REASON_LENGTH { format!("{} has changed", difference.what) } else { text.to_owned() }
     };
     let mut reasons: Vec<String> = differences.map(short).collect();
-    // The planner looks for this one.
-    reasons.sort_by_key(|reason| !reason.starts_with(BOOTSTRAP));
     if reasons.len() > REASONS + 1 {
         let more = reasons.drain(REASONS..).count();
         reasons.push(format!("and {more} more"));
@@ -256,6 +283,7 @@ fn reasons<'a>(differences: impl Iterator<Item = &'a Difference>) -> Vec<String>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::diff::BOOTSTRAP;
     use crate::plan::dynamic::UpdateMode;
 
     #[test]
@@ -269,5 +297,19 @@ mod tests {
         let found = reasons(all.iter());
         assert_eq!((found.len(), found[0].as_str(), found[3].as_str()), (4, "-Xmx1g -> -Xmx2g", "and 3 more"));
         assert_eq!(found[1], "key has changed");
+    }
+
+    #[test]
+    fn a_decisive_key_survives_the_limits_in_the_form_for_old_nodes_too() {
+        let difference = |what: String| {
+            let (from, to) = (Some("a:1".to_owned()), Some("b:1".to_owned()));
+            Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart }
+        };
+        let others = (0..50).map(|number| format!("a.{number}"));
+        let all: Vec<Difference> = others.chain([BOOTSTRAP.to_owned()]).map(difference).collect();
+        let found = restart(Role::Kafka, &all);
+        assert_eq!(found.keys.as_ref().map(Vec::len), Some(Restart::MOST_KEYS));
+        assert!(found.changes(BOOTSTRAP) && Restart { keys: None, ..found }.changes(BOOTSTRAP));
+        assert!(!restart(Role::Kafka, &all[..50]).changes(BOOTSTRAP));
     }
 }

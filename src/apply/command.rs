@@ -13,7 +13,8 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
 use crate::membership::moves;
 use crate::membership::moves::{examine, observe_for_plan};
-use crate::model::{Role, Version};
+use crate::model::ObjectionCode::{CredentialChanged, FilesInvalid};
+use crate::model::{Objection, Role, Version};
 use crate::report::ask;
 use crate::workflow::setup::SetupPlan;
 
@@ -36,8 +37,13 @@ pub struct RealPlanner<'a> {
 }
 
 impl Planner for RealPlanner<'_> {
-    async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc) -> Result<Planned, Vec<String>> {
-        let files = self.config.origin.config().map_err(|error| vec![error.to_string()])?;
+    async fn plan(
+        &self,
+        request: &Request,
+        reports: Vec<NodeReport>,
+        doc: ApplyDoc,
+    ) -> Result<Planned, Vec<Objection>> {
+        let files = self.config.origin.config().map_err(|error| vec![FilesInvalid.because(error.to_string())])?;
         let observed = observe_for_plan(self.config, self.store, request.job.is_some(), CLUSTER_TIMEOUT * 3);
         let (observed, quorum) = tokio::join!(observed, self.quorum(&reports));
         let seen = inquiry::read(self.config, self.store, &reports).await;
@@ -56,9 +62,13 @@ impl Planner for RealPlanner<'_> {
         }
         planned.notes.extend(found.notes);
         let credentials = if request.job.is_none() { outdated(&HostRoot::machine()) } else { Vec::new() };
-        planned.notes.extend(credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}")));
+        let changed = credentials.iter().map(|name| format!("the credential {name} has changed: {RENEW}"));
         // It must not block other work, such as the removal of a dead node. But it is not "nothing to do".
-        if planned.stages.is_empty() && !credentials.is_empty() { Err(planned.notes) } else { Ok(planned) }
+        if planned.stages.is_empty() && !credentials.is_empty() {
+            return Err(changed.map(|text| CredentialChanged.because(text)).collect());
+        }
+        planned.notes.extend(changed);
+        Ok(planned)
     }
 
     fn agrees_to(&self, setup: &SetupPlan) -> bool {

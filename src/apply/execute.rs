@@ -16,16 +16,13 @@ use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::jvm::next_settings::Occasion;
-use crate::jvm::restart_check::check_settings;
-use crate::machine::host::{HostRoot, facts};
+use crate::examination::{Examiner, Occasion, Summary, examine, plan_here};
 use crate::machine::node_config::load_in_phase;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
 use crate::membership::voters::change;
 use crate::membership::{ensemble, left};
-use crate::model::{BrokerId, NodeName, Presence, QuorumRole, Role, WorkTask};
-use crate::plan::make;
+use crate::model::{BrokerId, MarkOutcome, NodeName, Presence, QuorumRole, Role, WorkTask};
 use crate::report::ask;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::Round;
@@ -50,13 +47,20 @@ pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outc
 }
 
 /// Why this node must not begin its step in the rolling restart `roll`. The restart would load the files.
-pub async fn refusal_of_step(config: &Config, store: &Store, roll: &RollDoc) -> Result<Option<String>, StoreError> {
+pub async fn refusal_of_step(
+    config: &Config,
+    store: &Store,
+    roll: &RollDoc,
+) -> Result<Option<MarkOutcome>, StoreError> {
     if !ApplyDoc::is_own(roll) {
         return Ok(None);
     }
     let (doc, config) = (store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?, config.clone());
     let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_else(|it| Err(it.to_string()));
-    Ok(files.map_or_else(Some, |files| doc.refusal_of_step(roll, &files.fingerprint)))
+    Ok(match files {
+        Ok(files) => doc.refusal_of_step(roll, &files.fingerprint).map(MarkOutcome::Outdated),
+        Err(error) => Some(MarkOutcome::Refused(error)),
+    })
 }
 
 pub(super) struct RealSite<'a> {
@@ -110,16 +114,17 @@ impl Site for RealSite<'_> {
     ) -> Result<Round, String> {
         let (config, store) = (self.config, self.store);
         let waits = match action {
-            Action::SameFiles => (files(config)?.fingerprint != change.fingerprint).then(|| EDITED.to_owned()),
+            Action::SameFiles if files(config)?.fingerprint == change.fingerprint => None,
+            Action::SameFiles => return Ok(Round::Outdated(EDITED.to_owned())),
             Action::SameLoaded if config.fingerprint == change.fingerprint => None,
             Action::SameLoaded => {
                 outcome.reloads = files(config)?.fingerprint == change.fingerprint;
-                return Ok(if outcome.reloads { Round::Continues } else { Round::Waits(EDITED.to_owned()) });
+                return Ok(if outcome.reloads { Round::Continues } else { Round::Outdated(EDITED.to_owned()) });
             }
             Action::AwaitNoLock => self.lock_holder(change).await?,
             Action::MakeDynamic => change::make_dynamic(config).await.map(|()| None)?,
             Action::ChangeVoter { id, adds } => change::change_voter(config, *id, *adds).await?,
-            Action::AwaitDropped(directories) => tasks::kept_directory(&self.layout().await?, directories)?,
+            Action::AwaitDropped(directories) => return tasks::kept_directory(&self.layout().await?, directories),
             Action::AwaitStopped { node, broker } => self.still_runs(node, *broker).await?,
             Action::ForgetBroker(broker) => forget_broker(config, store, *broker, moving).await.map(|()| None)?,
             Action::Unregister(id) => {
@@ -146,8 +151,9 @@ impl Site for RealSite<'_> {
                     return Ok(Round::Done);
                 }
                 // The supervisor would refuse too, but only its journal would say why.
-                let facts = facts(&files, &HostRoot::machine()).map_err(|error| error.to_string())?;
-                check_settings(&make(files, facts), Occasion::Reload, ask_directly)?;
+                let examiner = Examiner::in_service(ask_directly, vec![config.paths.state_dir.clone()]);
+                let plan = plan_here(files).map_err(|finding| finding.objection().to_string())?;
+                Summary::of(&examine(&plan, Occasion::Reload, &examiner)).into_result()?;
                 outcome.reloads = true;
                 return Ok(Round::Continues);
             }

@@ -1,4 +1,4 @@
-//! The systemd credentials of the running unit that differ from their sources.
+//! Which systemd credentials the unit gets, and which of those of the running unit differ from their sources.
 //!
 //! systemd copies a credential when the unit starts. The service cannot read the source, so only a command that root
 //! runs on the node can tell.
@@ -21,7 +21,21 @@ const STORES: [&str; 3] = ["/etc/credstore", "/run/credstore", "/usr/lib/credsto
 /// systemd's limit for all credentials of a unit, in bytes.
 const LARGEST: u64 = 1 << 20;
 
-/// Their names. One whose copy or source cannot be read is left out.
+/// Whether systemd may pass a credential with this `name` to the service. That is so unless all files of the unit were
+/// read, and none of them names it.
+pub fn may_pass(root: &HostRoot, name: &str) -> bool {
+    let files = survey::unit(root);
+    let Some(unit) = UnitSettings::read(&files) else { return false };
+    let named = ["LoadCredential", "LoadCredentialEncrypted", "SetCredential", "SetCredentialEncrypted"];
+    // The source may be a directory, whose files become credentials with this prefix.
+    let is_named = |id: &str| name.strip_prefix(id).is_some_and(|rest| rest.is_empty() || rest.starts_with('_'));
+    let mut settings = named.iter().flat_map(|key| unit.since_emptied(&[key]));
+    files.iter().any(|(_, text)| text.is_err())
+        || !unit.since_emptied(&["ImportCredential"]).is_empty()
+        || settings.any(|setting| setting.value.split(':').next().is_some_and(is_named))
+}
+
+/// The names of the credentials that differ. One whose copy or source cannot be read is left out.
 pub fn outdated(root: &HostRoot) -> Vec<String> {
     let Some(unit) = UnitSettings::read(&survey::unit(root)) else { return Vec::new() };
     // A source may be a socket.
@@ -66,5 +80,7 @@ mod tests {
                     LoadCredential=store\nLoadCredential=gone:/missing\n";
         write("/etc/systemd/system/kafka-node.service", unit);
         assert_eq!(outdated(&root), ["key", "store"]);
+        let passed = ["key", "store", "store_part", "dropped", "storey"].map(|name| may_pass(&root, name));
+        assert_eq!(passed, [true, true, true, false, false]);
     }
 }

@@ -39,7 +39,7 @@ use serde::Serialize;
 
 use crate::config::ConfigWarning;
 use crate::machine::Fact;
-use crate::model::{PreflightOutcome, Role, WaitReason};
+use crate::model::{Objection, PreflightOutcome, Role, WaitReason};
 use crate::plan::Plan;
 
 pub use data::{DATA_LOG_DIR, failed_directories};
@@ -52,7 +52,7 @@ pub(crate) use identity::{identity_file, is_blank};
 pub(crate) use native::{native_libraries, tmpdir_option};
 pub use network::binds;
 pub(crate) use network::{LOOPBACK_CODE, is_localhost};
-pub use plugins::missing_classes;
+pub use plugins::{Plugin, missing_classes, plugins_of};
 pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
@@ -115,6 +115,14 @@ impl Finding {
         Finding { code, role: None, weight, text, remedy, hold: None, is_risky: false, port_holder: None }
     }
 
+    /// The finding in one line, for another node or a script.
+    pub fn objection(&self) -> Objection {
+        match self.remedy.is_empty() {
+            true => Objection::new(self.code, &self.text),
+            false => Objection::new(self.code, format!("{}; {}", self.text, self.remedy)),
+        }
+    }
+
     /// Whether a JVM that is stopped now may not start again.
     pub fn endangers_restart(&self) -> bool {
         self.weight == Weight::Refuse || self.is_risky
@@ -122,7 +130,7 @@ impl Finding {
 }
 
 impl From<&ConfigWarning> for Finding {
-    fn from(ConfigWarning { place, text }: &ConfigWarning) -> Finding {
+    fn from(ConfigWarning { place, text, .. }: &ConfigWarning) -> Finding {
         let text = if place.is_empty() { text.clone() } else { format!("{place}: {text}") };
         Finding::new(Weight::Warn, "configuration", text, "")
     }

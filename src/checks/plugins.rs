@@ -1,5 +1,5 @@
-//! Finds classes that the properties of a broker or controller name, but that are not on its class path. `check`,
-//! `takeover` and `jvm::next_settings` use it: a start leaves the verdict to the JVM.
+//! Finds classes that the properties of a broker or controller name, but that are not on its class path. `examination`
+//! uses it, except before a start, which leaves the verdict to the JVM.
 //!
 //! A class counts as missing only if every place in which the JVM would search could be read. Absent on purpose:
 //! classes that a plugin needs, login modules, and plugins with a class path of their own (tiered storage).
@@ -43,18 +43,27 @@ const OF_JAVA: [&str; 5] = ["java.", "javax.", "jdk.", "sun.", "com.sun."];
 const OTHER_PLACES: [&str; 5] =
     ["-Xbootclasspath", "-Djava.ext.dirs", "-Djava.system.class.loader", "--module-path", "-XX:VMOptionsFile"];
 
+/// A class that a property names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plugin {
+    pub key: String,
+    pub class: String,
+    /// `file:line: ` if the operator has written the property, and otherwise empty.
+    pub place: String,
+    /// The JVM certainly does not start without the class.
+    pub is_needed: bool,
+}
+
 /// A finding for each configured class that a service of this node cannot load.
 pub fn missing_classes(plan: &Plan) -> Vec<Finding> {
     let mut found = Vec::new();
-    for service in plan.services.iter().filter(|service| service.role() != Role::ZooKeeper) {
-        let rendered = service.files.first().map(|file| properties::parse(file.text.as_bytes())).unwrap_or_default();
-        let mut classes = configured(&rendered);
-        if search(service, &plan.facts.java.home, &mut classes).is_none() {
+    for service in &plan.services {
+        let mut missing = plugins_of(plan, service);
+        missing.retain(|plugin| plugin.is_needed);
+        if search(service, &plan.facts.java.home, &mut missing).is_none() {
             continue;
         }
-        found.extend(classes.into_iter().map(|(key, class)| {
-            let written = operator_properties(plan, service.role()).iter().find(|it| it.key == key);
-            let place = written.map_or(String::new(), |it| format!("{}: ", it.place));
+        found.extend(missing.into_iter().map(|Plugin { key, class, place, .. }| {
             let text = format!("{place}{key} names the class {class}, which is not on the class path");
             let remedy = "add the jar of this class to [kafka] class_path, or correct the property";
             Finding { role: Some(service.role()), ..Finding::new(Weight::Refuse, "plugin-class-missing", text, remedy) }
@@ -63,8 +72,10 @@ pub fn missing_classes(plan: &Plan) -> Vec<Finding> {
     found
 }
 
-/// Each class with the property that names it.
-fn configured(properties: &[(String, String)]) -> Vec<(&str, &str)> {
+/// The plugins in the rendered properties of a broker or controller.
+pub fn plugins_of(plan: &Plan, service: &ServiceSpec) -> Vec<Plugin> {
+    let file = service.files.first().filter(|_| service.role() != Role::ZooKeeper);
+    let properties = file.map(|file| properties::parse(file.text.as_bytes())).unwrap_or_default();
     let lists = |key: &str, word: &str| {
         let values = properties.iter().filter(|(name, _)| name == key).flat_map(|(_, value)| value.split(','));
         values.filter_map(|item| item.split(':').next()).any(|item| item.trim().eq_ignore_ascii_case(word))
@@ -83,13 +94,24 @@ fn configured(properties: &[(String, String)]) -> Vec<(&str, &str)> {
     };
     let is_name =
         |class: &str| !class.is_empty() && class.chars().all(|c| c.is_ascii_alphanumeric() || "._$".contains(c));
-    let loaded = properties.iter().filter(|(key, _)| is_loaded(key));
-    let classes = loaded.flat_map(|(key, value)| value.split(',').map(move |class| (key.as_str(), class.trim())));
-    classes.filter(|(_, class)| is_name(class) && !OF_JAVA.iter().any(|package| class.starts_with(package))).collect()
+    // Kafka starts without a security provider that it cannot load, and may never use the class of a listener.
+    let is_optional =
+        |key: &str| key == "security.providers" || key.starts_with("listener.name.") && key.ends_with(".class");
+    let mut plugins = Vec::new();
+    for (key, value) in properties.iter().filter(|(key, _)| is_loaded(key) || is_optional(key)) {
+        let written = operator_properties(plan, service.role()).iter().find(|it| it.key == *key);
+        let place = written.map_or(String::new(), |it| format!("{}: ", it.place));
+        let classes = value.split(',').map(str::trim);
+        for class in classes.filter(|class| is_name(class) && !OF_JAVA.iter().any(|it| class.starts_with(it))) {
+            let is_needed = is_loaded(key);
+            plugins.push(Plugin { key: key.clone(), class: class.to_owned(), place: place.clone(), is_needed });
+        }
+    }
+    plugins
 }
 
 /// Removes the classes that `service` finds. `None` if it may find others too.
-fn search(service: &ServiceSpec, java: &Path, classes: &mut Vec<(&str, &str)>) -> Option<()> {
+fn search(service: &ServiceSpec, java: &Path, classes: &mut Vec<Plugin>) -> Option<()> {
     let args = || service.args.iter().map(|arg| arg.text.as_str());
     if args().any(|arg| OTHER_PLACES.iter().any(|option| arg.starts_with(option))) {
         return None;
@@ -109,14 +131,14 @@ fn search(service: &ServiceSpec, java: &Path, classes: &mut Vec<(&str, &str)>) -
                 return Some(());
             }
             if place.is_dir() {
-                classes.retain(|(_, class)| matches!(place.join(file(class)).try_exists(), Ok(false)));
+                classes.retain(|Plugin { class, .. }| matches!(place.join(file(class)).try_exists(), Ok(false)));
                 continue;
             }
             let names = match File::open(&place) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 jar => central_directory(&mut jar.ok()?)?,
             };
-            classes.retain(|(_, class)| memmem::find(&names, file(class).as_bytes()).is_none());
+            classes.retain(|Plugin { class, .. }| memmem::find(&names, file(class).as_bytes()).is_none());
         }
     }
     Some(())

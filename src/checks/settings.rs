@@ -1,12 +1,12 @@
 //! Findings about the operator's settings that never hold back a start: what the release has said about them, and what
-//! it accepts although it cannot work with it. `jvm::next_settings` calls it.
+//! it accepts although it cannot work with it. `examination` calls it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use strsim::osa_distance;
 
-use crate::config::{Property, SHARED_ADDRESS, why_unread};
+use crate::config::{Property, WarningKind, why_unread};
 use crate::model::{MIB, Role, Version, size};
 use crate::plan::diff::OPTION;
 use crate::plan::{Plan, metadata_dir};
@@ -205,8 +205,8 @@ fn shared_address(plan: &Plan) -> Option<Finding> {
     let node = plan.config.this_node();
     let advertised = &node.client_listener()?.advertised;
     let is_own = [node.name.as_str(), &node.address].contains(&advertised.host.as_str());
-    let words = format!("{SHARED_ADDRESS} {advertised}:");
-    let warning = plan.config.warnings.iter().find(|warning| !is_own && warning.text.contains(&words))?;
+    let shared = WarningKind::SharedAddress(advertised.clone());
+    let warning = plan.config.warnings.iter().find(|warning| !is_own && warning.kind == shared)?;
     Some(Finding { weight: Refuse, ..Finding::from(warning) })
 }
 

@@ -277,6 +277,11 @@ fn denied(uid: u32, path: &Path, needed: u32) -> Option<(PathBuf, String)> {
     (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
 }
 
+/// Whether the mode of `path` certainly denies `user` one of the `needed` permissions, in the bits of access(2).
+pub(crate) fn is_denied(user: &str, path: &Path, needed: u32) -> bool {
+    uid_of(user).is_some_and(|uid| denied(uid, path, needed).is_some())
+}
+
 /// `file` or a directory above it, if its mode certainly keeps `user` from reading `file`.
 pub(crate) fn closed_to(user: &str, file: &Path) -> Option<PathBuf> {
     let uid = uid_of(user)?;

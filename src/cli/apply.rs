@@ -22,14 +22,15 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::membership::placement::Job;
+use crate::model::ObjectionCode::{BrokerUnknown, Irreversible, JobUnfinished, OldPortsInUse};
 use crate::model::{Role, parse_size, size};
 use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
 
 use super::Exit;
-use super::common::{confirm, fail, failed, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
-use super::first_steps::FirstSteps;
+use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
 
@@ -146,21 +147,21 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         Some(ApplyVerb::Balance(start)) => (start, Some(Job::Balance)),
         _ => (&args.start, None),
     };
-    if start.json && !start.yes && !start.dry_run {
-        return fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run");
-    }
+    let first = match Opening::new(start.dry_run, start.yes, start.json) {
+        Ok(first) => first,
+        Err(exit) => return exit,
+    };
     with_store(config, async |store| {
-        let first = FirstSteps::new(start.dry_run, start.yes, start.json);
-        let (tell, agrees_to) = (|text: &str| _ = start.json || print(text), |plan: &_| first.agrees_to(plan));
+        let (tell, agrees_to) = (|text: &str| first.tell(text), |plan: &_| first.agrees_to(plan));
         let planner = RealPlanner { config, store, tell: &tell, agrees_to: &agrees_to };
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
                 return begin(&command, args, start, job.clone(), &first).await.unwrap_or_else(|error| match error {
                     CommandError::Unavailable(text) if is_stopped(config) => {
-                        fail(Exit::Unavailable, &format!("{text}\n  help: {NOT_STARTED}"))
+                        first.failed(&CommandError::Unavailable(format!("{text}\n  help: {NOT_STARTED}")))
                     }
-                    error => first.failed(error),
+                    error => first.failed(&error),
                 });
             }
             Some(ApplyVerb::Preview) => return preview(config, store).await,
@@ -172,13 +173,13 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
             Some(ApplyVerb::Pause) => (Order::Pause, None),
             Some(ApplyVerb::Resume { throttle: None, force }) => match may_close(config, store, *force).await {
                 Ok(agrees) => (Order::Resume { agrees }, None),
-                Err(exit) => return exit,
+                Err(error) => return first.failed(&error),
             },
             Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
             Some(ApplyVerb::Abort) => (Order::Abort, None),
         };
         if let Err(error) = command.order(order, throttle).await {
-            return failed(&error);
+            return first.failed(&error);
         }
         status(config, store, false).await;
         Exit::Yes
@@ -186,7 +187,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
 }
 
 /// Whether a `resume` closes the old ports. Fails if that would cut off a client.
-async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, Exit> {
+async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, CommandError> {
     let change = store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.ok().and_then(|doc| doc.change);
     if !change.is_some_and(|change| change.awaits_clients()) {
         return Ok(false);
@@ -196,12 +197,8 @@ async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, 
         return Ok(true);
     }
     let (clients, help) = (old.lines().join("\n"), "to close them anyway: kafka-node apply resume --force");
-    Err(fail(
-        Exit::TryLater,
-        &format!(
-            "nothing was changed: the old ports were not seen without a client for five minutes\n{clients}\n  help: {help}"
-        ),
-    ))
+    let text = format!("the old ports were not seen without a client for five minutes\n{clients}\n  help: {help}");
+    Err(CommandError::TryLater(OldPortsInUse.because(text)))
 }
 
 /// What the operator has to decide.
@@ -219,16 +216,18 @@ async fn begin(
     args: &ApplyArgs,
     start: &StartArgs,
     job: Option<Job>,
-    first: &FirstSteps,
+    first: &Opening,
 ) -> Result<Exit, CommandError> {
     let config = command.config;
-    let tell = |text: &str| start.json || print(text);
+    let tell = |text: &str| first.tell(text);
     let mut request = Request { leave_empty: args.leave_empty, fill: Vec::new(), throttle: start.throttle, job };
     for name in &args.fill {
         match config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name && !node.leaves) {
             Some(node) => request.fill.push(node.broker),
             None => {
-                return Ok(fail(Exit::Usage, &format!("nothing was changed: no node {name} has a broker that stays")));
+                return Err(CommandError::unchanged(
+                    BrokerUnknown.because(format!("no node {name} has a broker that stays")),
+                ));
             }
         }
     }
@@ -236,6 +235,7 @@ async fn begin(
     // A person who is asked, or only looks, decides about a change that has failed or was aborted.
     let retries = start.retry || !start.yes || start.dry_run;
     let mut idle = Exit::Yes;
+    let mut refusals = Vec::new();
     // With the id of the change, and its state if another command has started it.
     let (planned, change) = loop {
         let (planned, before) = match command.compare(&request, retries).await? {
@@ -248,6 +248,9 @@ async fn begin(
                 let planned = Planned { notes: vec![behind_job(&job, &state)], ..Planned::default() };
                 tell(&describe(config, None, &planned, 0));
                 idle = if state == RollState::Running || start.dry_run { Exit::Yes } else { Exit::TryLater };
+                if idle != Exit::Yes {
+                    refusals.push(JobUnfinished.because(behind_job(&job, &state)));
+                }
                 break (planned, None);
             }
             Comparison::InProgress(change, state) => {
@@ -260,7 +263,7 @@ async fn begin(
         };
         if args.reversible && !planned.irreversible.is_empty() {
             let losses = irreversible(&planned.irreversible);
-            return Ok(fail(Exit::No, &format!("{}: --reversible\n{losses}", first.unchanged())));
+            return Err(CommandError::unchanged(Irreversible.because(format!("--reversible\n{losses}"))));
         }
         let throttle = request.throttle_after(&before);
         tell(&describe(config, request.job.as_ref(), &planned, throttle));
@@ -276,7 +279,7 @@ async fn begin(
         match command.start(&planned, &before, throttle).await? {
             Start::Started(id) => break (planned, Some((id, None))),
             Start::NothingToDo => break (planned, None),
-            Start::Overtaken => drop(tell("another kafka-node apply was faster")),
+            Start::Overtaken => tell("another kafka-node apply was faster"),
         }
     };
     let exit = match change.filter(|_| !start.dry_run) {
@@ -295,16 +298,9 @@ async fn begin(
             Exit::Yes
         }
     };
-    if start.json {
-        let steps = planned.stages.iter().map(|(stage, reason)| json!({"step": stage.to_string(), "reason": reason}));
-        let setup = first.shown().into_iter().map(|step| json!({"step": step, "reason": "the change needs it"}));
-        let steps: Vec<_> = setup.chain(steps).collect();
-        let changed = !steps.is_empty();
-        print(&format!(
-            "{:#}",
-            json!({"changed": changed, "steps": steps, "notes": planned.notes, "irreversible": planned.irreversible})
-        ));
-    }
+    let Planned { stages, notes, irreversible, .. } = planned;
+    let steps = stages.into_iter().map(|(stage, reason)| StepJson { step: stage.to_string(), reason }).collect();
+    first.print_json(PlanJson { steps, notes, irreversible, refusals });
     Ok(exit)
 }
 
@@ -425,7 +421,7 @@ fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End
         RollState::Aborted { .. } => {
             (Exit::No, format!("the {what} was aborted; the completed steps stay\n  help: to continue: {again}"))
         }
-        RollState::Stopped { node, reason } => {
+        RollState::Stopped { node, reason, .. } => {
             let help =
                 "correct the configuration, and run kafka-node apply; after another fix: kafka-node apply resume";
             let text = format!("the {what} has stopped at {node}: {reason}\n  the remaining steps have not begun");

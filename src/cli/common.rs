@@ -20,7 +20,6 @@ use crate::logs::{events, oneshot};
 use crate::machine::host::as_root;
 use crate::model::Priority;
 use crate::runtime::systemd::last_status;
-use crate::workflow::CommandError;
 
 use super::display::colour;
 
@@ -109,16 +108,6 @@ pub(super) fn shortened(text: &str) -> String {
 pub(super) fn fail(exit: Exit, text: &str) -> Exit {
     print_error(text);
     exit
-}
-
-/// Prints why long work has not begun or obeyed, and returns the exit code.
-pub(super) fn failed(error: &CommandError) -> Exit {
-    let exit = match error {
-        CommandError::Unavailable(_) => Exit::Unavailable,
-        CommandError::TryLater(_) => Exit::TryLater,
-        CommandError::Failed(_) | CommandError::Declined => Exit::No,
-    };
-    fail(exit, &error.to_string())
 }
 
 /// Records a change of the cluster in the journal, unless the command's output goes there anyway.

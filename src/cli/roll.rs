@@ -16,11 +16,8 @@ use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::jvm::next_settings::Occasion;
-use crate::jvm::restart_check::{check_restart, check_settings};
-use crate::machine::host::{HostRoot, facts};
+use crate::examination::{Examiner, Occasion, Summary, examine, plan_here, state_dirs_in_use};
 use crate::model::{NodeName, Priority, RollVerb, Span};
-use crate::plan::make;
 use crate::report::progress::WorkProgress;
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -185,12 +182,12 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
 
 /// Each node checks the same before its step. Returns the warnings. Blocks.
 fn check_this_node(next: Config, verb: RollVerb) -> Result<Vec<String>, String> {
-    let facts = facts(&next, &HostRoot::machine()).ok();
-    if verb != RollVerb::Reload {
-        check_restart(&next, facts.as_ref(), ask_directly)?;
+    let examiner = Examiner { state_dirs: state_dirs_in_use(&next), ..Examiner::outside(ask_directly) };
+    match plan_here(next) {
+        Ok(plan) => Summary::of(&examine(&plan, Occasion::of_step(verb), &examiner)).into_result(),
+        // The service may find a Java that this command does not, so its own check decides.
+        Err(finding) => Ok(vec![finding.objection().to_string()]),
     }
-    let occasion = if verb == RollVerb::Reload { Occasion::Reload } else { Occasion::Restart };
-    facts.map_or(Ok(Vec::new()), |facts| check_settings(&make(next, facts), occasion, ask_directly))
 }
 
 /// Why a stage of an upgrade forbids another rolling restart now; `None` during the soak time.

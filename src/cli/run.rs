@@ -7,20 +7,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::apply::securing::phases;
-use crate::checks::{Finding, TOO_MANY_VOTERS, Weight, option_findings, preflight, unread_secret};
+use crate::checks::{Finding, Weight};
 use crate::cluster::preconditions::security_phase;
 use crate::config::{Config, Origin};
-use crate::jvm::former::Record;
-use crate::jvm::next_settings::Occasion;
-use crate::jvm::restart_check::{check_credentials, check_jvms, check_restart, check_settings, check_state_dir};
-use crate::jvm::{RunFile, alive};
+use crate::examination::{Examiner, Occasion, Summary, examine, plan_here};
+use crate::jvm::running_roles;
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, chosen_security, host, installed, jvm_options, mounts, node_config};
+use crate::machine::{NodeLock, StartError, chosen_security, host, mounts, node_config};
 use crate::membership::left;
-use crate::model::{Priority, Role, RollVerb};
-use crate::plan::{self, Plan};
+use crate::model::Priority;
+use crate::plan::Plan;
 use crate::report::ask;
 use crate::runtime::child::{ask_in_child, change_by_cluster, release_by_cluster};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
@@ -57,62 +55,62 @@ fn fail_to_start(error: &StartError) -> Exit {
 /// Returns the lock of this node and a plan that can work.
 fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
     let mut config = load(source)?;
-    config.require_credentials().map_err(|error| fail(Exit::BadConfig, &error))?;
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
-    if let Some(by_ports) = security_phase::of_new_node(&config) {
-        let read_change = || change_by_cluster(&chosen_security::in_phase(&config, by_ports).ok()?);
-        let phase = phases::of_new_machine(by_ports, read_change);
-        chosen_security::choose(&config, phase).map_err(|error| fail(Exit::TryLater, &error))?;
-        config = load(source)?;
-    }
     // JVMs that still run need a supervisor that stops them.
     if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
         print_remark(Priority::Warning, left::HAS_LEFT);
         return Err(Exit::StayDown);
     }
-    // The JVMs of the previous supervisor must not wait for the cluster to be adopted.
-    let ask_cluster = || (!has_running_jvm(&config)).then(|| release_by_cluster(&config)).flatten();
-    match recall(&config, ask_cluster) {
-        Ok(None) => {}
-        Ok(Some(release)) => {
-            print_remark(
-                Priority::Info,
-                &format!("this node runs {release}, which the last kafka-node upgrade has chosen for it"),
-            );
-            config = load(source)?;
-        }
-        Err(error) => {
-            return Err(fail(Exit::TryLater, &format!("cannot save which Kafka release this node runs: {error}")));
-        }
-    }
-    if has_running_jvm(&config) {
-        check_jvms(&config).map_err(|error| fail(Exit::BadConfig, &error))?;
+    // Without its login the node would learn nothing from the cluster, and store that. The examination refuses it.
+    if config.require_credentials().is_ok() {
+        config = with_release(source, with_phase(source, config)?)?;
     }
     config.secrets.provided = providers::provided(&config).values;
     copies::delete_old(&config);
-    let facts = host::facts(&config, &host::HostRoot::machine());
-    let facts = facts.map_err(|error| fail(Exit::BadConfig, &error.to_string()))?;
-    let mut plan = plan::make(config, facts);
-    require_secrets_of_running(&plan).map_err(|error| fail(Exit::BadConfig, &error))?;
+    let refuse = |finding: &Finding| fail(Exit::BadConfig, finding.to_string().trim_end());
+    let mut plan = plan_here(config).map_err(|finding| refuse(&finding))?;
+    for finding in examine(&plan, Occasion::Start, &Examiner::in_service(ask_in_child, Vec::new())) {
+        if finding.weight == Weight::Refuse {
+            return Err(refuse(&finding));
+        }
+        print_remark(Priority::Warning, &finding.to_string());
+    }
     for service in &mut plan.services {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
-    }
-    // A JVM of the previous supervisor must not wait for Java to be adopted.
-    if !has_running_jvm(&plan.config) {
-        for finding in option_findings(jvm_options::check_jvm_options(&plan)) {
-            if finding.weight == Weight::Refuse && !was_ready(&plan.config) {
-                return Err(fail(Exit::BadConfig, &finding.to_string()));
-            }
-            // Such a JVM exits at once and is tried again, perhaps with its former settings. The other one starts.
-            print_remark(Priority::Warning, &Finding { weight: Weight::Warn, ..finding }.to_string());
-        }
     }
     Ok((plan, lock))
 }
 
-/// Whether a service of this node was ever ready. Until then, what Java refuses is an error in the configuration.
-fn was_ready(config: &Config) -> bool {
-    Role::ALL.into_iter().any(|role| Record::read(&config.paths.state_dir, role).is_some())
+/// Stores the phase of securing in which a new machine begins.
+fn with_phase(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
+    let Some(by_ports) = security_phase::of_new_node(&config) else { return Ok(config) };
+    let read_change = || {
+        let doc = chosen_security::in_phase(&config, by_ports).ok().and_then(|config| change_by_cluster(&config));
+        if doc.is_none() {
+            let text = "cannot read how far the cluster is secured, so this new machine follows the ports of the other \
+                        brokers; run kafka-node apply when it has started, also if the change seems done";
+            print_remark(Priority::Warning, text);
+        }
+        doc
+    };
+    let phase = phases::of_new_machine(by_ports, read_change);
+    chosen_security::choose(&config, phase).map_err(|error| fail(Exit::TryLater, &error))?;
+    load(source)
+}
+
+/// Stores the release that the last upgrade has chosen, if this node has lost that file.
+fn with_release(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
+    // The JVMs of the previous supervisor must not wait for the cluster to be adopted.
+    let ask_cluster = || (!has_running_jvm(&config)).then(|| release_by_cluster(&config)).flatten();
+    match recall(&config, ask_cluster) {
+        Ok(None) => Ok(config),
+        Ok(Some(release)) => {
+            let text = format!("this node runs {release}, which the last kafka-node upgrade has chosen for it");
+            print_remark(Priority::Info, &text);
+            load(source)
+        }
+        Err(error) => Err(fail(Exit::TryLater, &format!("cannot save which Kafka release this node runs: {error}"))),
+    }
 }
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
@@ -146,19 +144,7 @@ fn restart_program() -> Exit {
 
 /// Whether a JVM that an earlier supervisor recorded still runs.
 fn has_running_jvm(config: &Config) -> bool {
-    !running_jvms(config).is_empty()
-}
-
-fn running_jvms(config: &Config) -> Vec<Role> {
-    let state_dir = &config.paths.state_dir;
-    let runs = RunFile::read(state_dir).unwrap_or_default().runs;
-    runs.iter().filter(|record| alive(state_dir, record)).map(|record| record.role).collect()
-}
-
-/// A service that is down waits for its secret. That of a running JVM must be known, to hide it in the JVM's log.
-fn require_secrets_of_running(plan: &Plan) -> Result<(), String> {
-    let unread = running_jvms(&plan.config).into_iter().find_map(|role| unread_secret(plan, role));
-    unread.map_or(Ok(()), |finding| Err(finding.text))
+    !running_roles(&config.paths.state_dir).is_empty()
 }
 
 /// Checks whether a reload would succeed: the installed program runs, its configuration is valid, and the JVMs would
@@ -171,9 +157,9 @@ fn successor_check(source: &SourceArgs, state_dir: Option<PathBuf>) -> Successor
         if let Some(known) = judged.known(before, load) {
             return known;
         }
-        installed::successor_runs()?;
         let in_use = state_dir.clone().map_or_else(|| tagged_state_dirs(&source.tag()), |own| vec![own]);
-        judged.judge(before, load, |config| check_files(config, before, &in_use))
+        let examiner = Examiner::in_service(ask_in_child, in_use);
+        judged.judge(before, load, |config| check_files(config, before, &examiner))
     })
 }
 
@@ -211,34 +197,18 @@ impl LastJudged {
     }
 }
 
-fn check_files(config: Config, before: Before, state_dirs: &[PathBuf]) -> Result<(), String> {
-    // One service must not wait for the secret of another one. An edit is refused without its secret.
-    let is_unedited = before == Before::Reload && waits_with(&config);
-    if is_unedited || before == Before::HandOver {
-        config.require_credentials()?;
-    } else {
-        config.require_secrets()?;
-    }
-    let facts = host::facts(&config, &host::HostRoot::machine());
+fn check_files(config: Config, before: Before, examiner: &Examiner) -> Result<(), String> {
     let occasion = match before {
-        Before::HandOver => None,
-        Before::Reload => Some(Occasion::Reload).filter(|_| !is_unedited),
-        Before::Stop => check_restart(&config, facts.as_ref().ok(), ask_in_child).map(|()| Some(Occasion::Restart))?,
-        Before::RollStep(RollVerb::Reload) => check_credentials(&config).map(|()| Some(Occasion::Reload))?,
-        Before::RollStep(RollVerb::Restart | RollVerb::Reboot) => {
-            check_restart(&config, facts.as_ref().ok(), ask_in_child).map(|()| Some(Occasion::Restart))?
-        }
+        Before::HandOver => Occasion::HandOver,
+        Before::Reload if waits_with(&config) => Occasion::HandOver,
+        Before::Reload => Occasion::Reload,
+        Before::RollStep(verb) => Occasion::of_step(verb),
+        Before::Stop => Occasion::Restart,
     };
-    if preflight::changed_voters(&config, config.quorum()).is_some() {
-        return Err(TOO_MANY_VOTERS.to_owned());
+    let findings = plan_here(config).map_or_else(|finding| vec![*finding], |plan| examine(&plan, occasion, examiner));
+    for warning in Summary::of(&findings).into_result()? {
+        print_remark(Priority::Warning, &warning);
     }
-    check_jvms(&config)?;
-    let facts = facts.map_err(|error| error.to_string())?;
-    check_state_dir(&config, state_dirs)?;
-    let plan = plan::make(config, facts);
-    require_secrets_of_running(&plan)?;
-    let warnings = occasion.map_or(Ok(Vec::new()), |occasion| check_settings(&plan, occasion, ask_in_child))?;
-    warnings.iter().for_each(|warning| print_remark(Priority::Warning, warning));
     Ok(())
 }
 
@@ -268,6 +238,7 @@ pub(super) fn check_reload(source: &SourceArgs) -> Exit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::RollVerb;
 
     #[test]
     fn files_that_are_edited_after_the_check_of_a_step_are_judged_again_before_its_stop() {

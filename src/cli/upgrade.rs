@@ -5,7 +5,7 @@
 //!
 //! Effects: the shared documents, the clock, signals, the terminal.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::systemd_span;
+use crate::model::{ObjectionCode, systemd_span};
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;
 use crate::upgrade::work::command::{Begun, Command, Operator, read};
@@ -28,7 +28,7 @@ use crate::workflow::{CommandError, exclusion};
 
 use super::common::{confirm, fail, interrupted, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
-use super::first_steps::FirstSteps;
+use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, stage_lines};
 use super::setup::{SetupArgs, setup, version};
@@ -71,8 +71,8 @@ pub(super) struct UpgradeArgs {
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
-    /// Print the last upgrade as JSON
-    #[arg(long, conflicts_with_all = ["to", "back"])]
+    /// Print the last upgrade as JSON; with --to or --back the steps or the refusal, which needs --yes or --dry-run
+    #[arg(long, conflicts_with = "kafka")]
     json: bool,
 }
 
@@ -113,8 +113,13 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             return exit;
         }
     }
-    let first = FirstSteps::new(args.dry_run, args.yes, false);
-    let (mut watch, terminal) = (false, Terminal { yes: args.yes, declined: Cell::new(Exit::No), first });
+    let begins = args.to.is_some() || args.back;
+    let first = match Opening::new(args.dry_run, args.yes, args.json && begins) {
+        Ok(first) => first,
+        Err(exit) => return exit,
+    };
+    let terminal = Terminal { yes: args.yes, declined: Cell::new(Exit::No), first, plan: RefCell::default() };
+    let mut watch = false;
     let exit = with_store(config, async |store| {
         let command = Command { config, store, operator: &terminal, by: user_and_node(config) };
         let order = match args.verb {
@@ -130,14 +135,15 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                 Ok(agrees) => Order::Resume { agrees },
                 Err(exit) => return exit,
             },
-            None if args.to.is_none() && !args.back => return status(store, args.json).await,
+            None if !begins => return status(store, args.json).await,
             None => {
                 if let Err(error) = exclusion::check::<ApplyDoc>(store).await {
                     return terminal.fail(error);
                 }
                 if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
                     let help = "run kafka-node apply, then delete its [[node]]";
-                    return fail(Exit::No, &format!("cannot upgrade while {} leaves: {help}", node.name));
+                    let text = format!("cannot upgrade while {} leaves: {help}", node.name);
+                    return terminal.fail(ObjectionCode::NodeLeaves.because(text).into());
                 }
                 let request = Request {
                     to: args.to.clone(),
@@ -145,19 +151,19 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     fast: args.fast,
                     through: args.through,
                 };
+                let mut exit = Exit::Yes;
                 match command.begin::<ApplyDoc>(&request, args.dry_run).await {
-                    Ok(Begun::Started) if args.detach => {
-                        print(
-                            "the upgrade has started; to see its progress, run on any node: kafka-node upgrade status",
-                        );
-                    }
+                    Ok(Begun::Started) if args.detach => terminal.tell(
+                        "the upgrade has started; to see its progress, run on any node: kafka-node upgrade status",
+                    ),
                     Ok(Begun::Started) => watch = true,
-                    Ok(Begun::DryRun) => drop(print("nothing was changed: --dry-run")),
+                    Ok(Begun::DryRun) => terminal.tell("nothing was changed: --dry-run"),
                     Ok(Begun::NothingToDo) => {}
-                    Ok(Begun::NotSetUp) => return terminal.first.without_agreement(),
+                    Ok(Begun::NotSetUp) => exit = terminal.first.without_agreement(),
                     Err(error) => return terminal.fail(error),
                 }
-                return Exit::Yes;
+                terminal.first.print_json(terminal.plan.take());
+                return exit;
             }
         };
         if let Err(error) = command.order(order).await {
@@ -171,7 +177,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
     }
     // A migration moves the upgrade's plan out of ZooKeeper. Then load the configuration of the new phase, and continue
     // to watch there.
-    let (until_soak, mut screen) = (args.verb.is_none(), Screen::new());
+    let until_soak = args.verb.is_none();
+    let mut screen = if args.json { Screen::silent() } else { Screen::new() };
     let exit = follow(config, &mut screen, until_soak).or_else(|| {
         // An error is printed where the table was.
         screen.erase();
@@ -186,12 +193,32 @@ struct Terminal {
     yes: bool,
     /// The exit code if the operator did not agree.
     declined: Cell<Exit>,
-    first: FirstSteps,
+    first: Opening,
+    /// What was shown, for `--json`.
+    plan: RefCell<PlanJson>,
 }
 
 impl Operator for Terminal {
     fn tell(&self, text: &str) {
-        print(text);
+        self.first.tell(text);
+    }
+
+    fn show(&self, upgrade: &Upgrade, notes: &[String]) {
+        notes.iter().for_each(|note| self.tell(&format!("note: {note}")));
+        if upgrade.stages.is_empty() {
+            self.tell(&format!("nothing to do: every node runs {}", upgrade.to));
+        } else {
+            self.tell(&upgrade.plan_text());
+        }
+        let reason = format!("from {} to {}", upgrade.from, upgrade.to);
+        let steps = upgrade.stages.iter().map(|stage| StepJson { step: stage.to_string(), reason: reason.clone() });
+        let irreversible = upgrade.irreversible().map(ToString::to_string).collect();
+        self.plan.replace(PlanJson {
+            steps: steps.collect(),
+            notes: notes.to_vec(),
+            irreversible,
+            refusals: Vec::new(),
+        });
     }
 
     fn agrees_to(&self, setup: &SetupPlan) -> bool {
@@ -210,7 +237,7 @@ impl Operator for Terminal {
 
 impl Terminal {
     fn fail(&self, error: CommandError) -> Exit {
-        if error == CommandError::Declined { self.declined.get() } else { self.first.failed(error) }
+        if error == CommandError::Declined { self.declined.get() } else { self.first.failed(&error) }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::machine::background;
 use crate::machine::deadline::Deadline;
 use crate::machine::proc::tagged_state_dirs;
 use crate::model::{Priority, SwitchChange, Switches};
-use crate::report::ask::{self, ControlError};
+use crate::report::ask::{self, ControlError, RefusalKind};
 use crate::report::watchdog::WatchdogReport;
 use crate::report::watchdog_files as files;
 
@@ -100,12 +100,10 @@ impl LocalNode {
         match self.runtime_dir.as_deref().map(request).transpose() {
             Ok(answer) => Ok(answer),
             Err(ControlError::NotRunning { .. }) => Ok(None),
-            Err(ControlError::Refused { reason }) if reason.starts_with("unknown verb") => Err(NodeError::NoResponse(
+            Err(ControlError::Refused { kind: RefusalKind::UnknownVerb, .. }) => Err(NodeError::NoResponse(
                 "the running kafka-node is older than this command, and needs: systemctl reload kafka-node".to_owned(),
             )),
-            Err(ControlError::Refused { reason }) if reason.contains("is not allowed") => {
-                Err(NodeError::NotAllowed(reason))
-            }
+            Err(ControlError::Refused { kind: RefusalKind::NotAllowed, reason }) => Err(NodeError::NotAllowed(reason)),
             Err(error @ ControlError::NotAllowed { .. }) => Err(NodeError::NotAllowed(error.to_string())),
             Err(error @ (ControlError::NoAnswer { .. } | ControlError::Refused { .. })) => {
                 Err(NodeError::NoResponse(error.to_string()))

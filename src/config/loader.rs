@@ -14,7 +14,8 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use super::{
-    Config, ConfigError, ConfigWarning, Content, LARGEST_FILE, Origin, Source, Texts, fill_secrets, lacks_id, read,
+    Config, ConfigError, ConfigWarning, Content, LARGEST_FILE, Origin, Source, Texts, WarningKind, fill_secrets,
+    lacks_id, read,
 };
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
@@ -27,6 +28,7 @@ pub fn load(source: &Source) -> Result<Config, ConfigError> {
     config.warnings.extend(ignored.map(|path| ConfigWarning {
         place: path.display().to_string(),
         text: "this file has no effect, because its name does not end with .toml".to_owned(),
+        kind: WarningKind::Ineffective,
     }));
     Ok(config)
 }

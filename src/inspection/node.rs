@@ -14,8 +14,8 @@ use std::time::Duration;
 use crate::checks::survey::{self, HostAccess};
 use crate::checks::{
     CLUSTER_DEFAULTS, Finding, Guard, LOOPBACK_CODE, ListedTopic, Survey, Weight, failed_directories,
-    judge_cluster_defaults, judge_features, judge_release, judge_survey, missing_classes, native_libraries, preflight,
-    service_user, sorted, stray_partitions,
+    judge_cluster_defaults, judge_features, judge_release, judge_survey, native_libraries, preflight, service_user,
+    sorted, stray_partitions,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::inter_broker::ask_others;
@@ -28,7 +28,7 @@ use crate::cluster::preconditions::{empty_member, removed_directories};
 use crate::cluster::safety::snapshot::min_insync;
 use crate::cluster::store::Store;
 use crate::config::Config;
-use crate::jvm::next_settings::{Occasion, judge_settings};
+use crate::examination::{self, Examiner, Occasion};
 use crate::jvm::started;
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -66,7 +66,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let for_thread = config.clone();
     let strays = spawn(move || Vec::from_iter(stray_partitions(&for_thread, Deadline::after(LIMIT))));
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
-    let losses = plan.clone().map(|plan| spawn(move || data_loss_findings(&plan)));
+    let losses = plan.clone().map(|plan| spawn(move || member_findings(&plan)));
     // A broker that runs has what the cluster expects of it, or is getting it.
     let runs_broker = running.as_ref().is_some_and(|report| jvms(report).iter().any(|(role, _)| *role == Role::Kafka));
     let has_broker = |plan: &Plan| plan.config.this_node().roles.kafka && !runs_broker;
@@ -74,7 +74,8 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let voters = plan.clone().map(|plan| spawn(move || voter_findings(&plan)));
     // A read may create the topic of the presences, which a running supervisor does anyway.
     let clocks = plan.clone().filter(|_| running.is_some()).map(|plan| spawn(move || clock_findings(plan.config)));
-    let judged = plan.map(|plan| judge_settings(&plan, Occasion::Check, ask_directly)).unwrap_or_default();
+    let examined = |plan: Plan| examination::examine(&plan, Occasion::Check, &Examiner::outside(ask_directly));
+    let judged = plan.map(examined).unwrap_or_default();
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
@@ -119,14 +120,13 @@ fn voter_findings(plan: &Plan) -> Vec<Finding> {
     reasons.iter().map(|reason| Finding::new(Weight::Warn, reason.code(), reason.to_string(), "")).collect()
 }
 
-/// The findings about a start that could lose metadata or records.
-fn data_loss_findings(plan: &Plan) -> Vec<Finding> {
+/// The findings about a quorum member whose start could lose metadata.
+fn member_findings(plan: &Plan) -> Vec<Finding> {
     let last = started::last_log_dirs(&plan.config);
     let kept = removed_directories::with_kept(plan, &last);
     let next = kept.as_ref().unwrap_or(plan);
     let members = plan.services.iter().flat_map(|service| service.roles.iter());
-    let members = members.filter_map(|role| empty_member::finding(next, role, inquire_directly));
-    members.chain(removed_directories::finding(&plan.config, last, ask_directly)).collect()
+    members.filter_map(|role| empty_member::finding(next, role, inquire_directly)).collect()
 }
 
 /// The finding if the broker lacks records or has newer metadata, and would wait for that.
@@ -160,14 +160,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
             HostError::Home(..) => java::find(&config, &access.root, None).err().map(HostError::Java),
             HostError::Memory { .. } | HostError::Java(_) => None,
         };
-        findings.extend([error].into_iter().chain(java_error).map(|error| {
-            let code = match error {
-                HostError::Memory { .. } => "memory-unknown",
-                HostError::Java(_) => "java",
-                HostError::Home(..) => "kafka-home",
-            };
-            Finding::new(Weight::Refuse, code, error.to_string(), "")
-        }));
+        findings.extend([error].iter().chain(&java_error).map(examination::without_plan));
         // Without Java or Kafka nothing can start, but continue with the other checks to report all problems at once.
         let java = Java { home: "/".into(), version: "11".into(), major: 11, found: String::new() };
         host::facts_with(&access.root, java, KafkaInstall::default())
@@ -188,7 +181,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let (config, user) = (plan.config.clone(), plan.facts.user.clone());
         let secrets = spawn(move || secrets::findings(&config, &user));
         let for_thread = plan.clone();
-        let libraries = spawn(move || [missing_classes(&for_thread), native_libraries(&for_thread)].concat());
+        let libraries = spawn(move || native_libraries(&for_thread));
         let (machine_facts, features, defaults, denied) = collect_facts(&plan.config, access, running.is_some());
         findings.extend(
             judge_survey(plan, &machine_facts).into_iter().filter(|finding| !is_about_our_jvm(finding, running)),

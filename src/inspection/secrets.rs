@@ -47,10 +47,11 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
         }
     }
     for (file, problem) in provided(config).files {
+        let is_credential = file.starts_with(CREDENTIALS);
         if let (true, Some(problem)) = (files.insert(file), problem) {
             found.push(Finding::new(
                 // Only root is sure to read whatever the service can read.
-                if as_root() && !problem.to_string().contains(CREDENTIALS) { Weight::Refuse } else { Weight::Warn },
+                if as_root() && !is_credential { Weight::Refuse } else { Weight::Warn },
                 UNREADABLE,
                 format!("a config provider cannot read {problem}"),
                 CREATE_REMEDY,

@@ -44,7 +44,7 @@ const JAVA_FILES: [&str; 6] =
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Inputs {
+pub(crate) struct Inputs {
     /// The run that read them. An earlier release of kafka-node starts a JVM without replacing the record.
     run: u64,
     /// Digests by the name for messages. What cannot be read is missing.
@@ -52,15 +52,15 @@ pub(super) struct Inputs {
     /// Digests by the name of the variable.
     environment: BTreeMap<String, Vec<u8>>,
     /// Only in the record.
-    pub(super) loaded: Loaded,
+    pub(crate) loaded: Loaded,
     /// The files and directories on which `contents` depend.
     #[serde(skip)]
-    pub(super) paths: Vec<PathBuf>,
+    pub(crate) paths: Vec<PathBuf>,
 }
 
 impl Inputs {
     /// What the JVM of `spec` would read now. Blocks.
-    pub(super) fn read(plan: &Plan, spec: &ServiceSpec) -> Inputs {
+    pub(crate) fn read(plan: &Plan, spec: &ServiceSpec) -> Inputs {
         let (role, mut inputs) = (spec.role(), Inputs::default());
         let config = plan.config_of(role);
         let (properties, variables) = match role {
@@ -98,20 +98,20 @@ impl Inputs {
     }
 
     /// The record for the start of `run`. Blocks.
-    pub(super) fn record(self, plan: &Plan, role: Role, run: RunId) -> RenderedFile {
+    pub(crate) fn record(self, plan: &Plan, role: Role, run: RunId) -> RenderedFile {
         let text =
             serde_json::to_string(&Inputs { run: run.0, loaded: Loaded::read(plan, role), ..self }).unwrap_or_default();
         RenderedFile { path: record_file(plan, role), text }
     }
 
     /// What `run` has read; `None` if it has no record. Blocks.
-    pub(super) fn recorded(plan: &Plan, role: Role, run: RunId) -> Option<Inputs> {
+    pub(crate) fn recorded(plan: &Plan, role: Role, run: RunId) -> Option<Inputs> {
         let inputs: Inputs = serde_json::from_slice(&fs::read(record_file(plan, role)).ok()?).ok()?;
         (inputs.run == run.0).then_some(inputs)
     }
 
     /// What has changed until `now`. If only one side has a file, a setting differs too, or the file cannot be read.
-    pub(super) fn differences(&self, now: &Inputs, role: Role) -> Vec<Difference> {
+    pub(crate) fn differences(&self, now: &Inputs, role: Role) -> Vec<Difference> {
         let difference = |what, from, to| Difference { role, what, from, to, mode: UpdateMode::Restart };
         let changed = self.contents.iter().filter(|(name, old)| now.contents.get(*name).is_some_and(|new| new != *old));
         let contents = changed.map(|(name, _)| difference(format!("{name} has changed"), None, None));

@@ -13,16 +13,13 @@ pub(crate) mod files;
 pub(crate) mod former;
 pub(crate) mod home_paths;
 pub mod hsperf;
-mod inputs;
+pub(crate) mod inputs;
 mod inter_broker;
-pub mod next_security;
-pub mod next_settings;
 pub(crate) mod orphan_leaders;
 pub(crate) mod pending;
 mod pipes;
 mod reader;
 pub mod rehearsal;
-pub(crate) mod restart_check;
 mod run_file;
 mod run_process;
 mod run_task;
@@ -34,7 +31,7 @@ pub use pipes::{
     ByteHandler, DRAIN_LIMIT, Drained, Stream, drain, keep_over_exec, remove_stale_pipes, save_unfinished_output,
     take_unfinished_output,
 };
-pub use run_file::{RunFile, RunFileError, RunRecord, RunStore, alive, find_process};
+pub use run_file::{RunFile, RunFileError, RunRecord, RunStore, alive, find_process, running_roles};
 pub use run_process::{RunProcess, adopt, spawn};
 pub use run_task::Order;
 pub use sweep::{SweepReport, SweepResult, SweptRun, sweep};

@@ -96,6 +96,12 @@ pub fn find_process(state_dir: &Path, record: &RunRecord) -> io::Result<Option<P
     Ok(exists.then_some(found))
 }
 
+/// The roles of the JVMs that an earlier supervisor has recorded in `state_dir`, and that still run.
+pub fn running_roles(state_dir: &Path) -> Vec<Role> {
+    let runs = RunFile::read(state_dir).unwrap_or_default().runs;
+    runs.iter().filter(|record| alive(state_dir, record)).map(|record| record.role).collect()
+}
+
 /// Whether the process of `record` exists. Also `true` if that is unknown; a caller that needs proof of its exit uses
 /// [`find_process`].
 pub fn alive(state_dir: &Path, record: &RunRecord) -> bool {
@@ -156,9 +162,13 @@ impl RunRecord {
 }
 
 impl RunFile {
+    pub fn path(state_dir: &Path) -> PathBuf {
+        state_dir.join(FILE)
+    }
+
     /// Reads the file in `state_dir`; a missing file means no runs. Changes nothing on disk.
     pub fn read(state_dir: &Path) -> Result<RunFile, RunFileError> {
-        let path = state_dir.join(FILE);
+        let path = RunFile::path(state_dir);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(RunFile::default()),
@@ -190,7 +200,7 @@ impl RunFile {
     /// Replaces the file in `state_dir`. A file that cannot be parsed is first renamed to the first free of ten names;
     /// if all are taken, the unnumbered one is overwritten.
     fn write(&self, state_dir: &Path) -> io::Result<()> {
-        let path = state_dir.join(FILE);
+        let path = RunFile::path(state_dir);
         if matches!(RunFile::read(state_dir), Err(RunFileError::Invalid(..))) {
             let name = |n: u32| state_dir.join(if n == 0 { SET_ASIDE.to_owned() } else { format!("{SET_ASIDE}.{n}") });
             let free = (0..10).map(name).find(|path| fs::symlink_metadata(path).is_err());

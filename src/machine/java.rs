@@ -81,12 +81,14 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
     }
     let best_tested = java_flags::best_known(kafka);
     let mut best: Option<(_, Java)> = None;
-    let mut unsuited = Vec::new();
+    // Each with the place where it was found.
+    let mut unsuited: Vec<(&str, String)> = Vec::new();
     for candidate in &candidates {
         let version = match version(&candidate.home) {
             Ok(version) => version,
             Err(reason) => {
-                unsuited.push(format!("{} ({}) {reason}", candidate.home.display(), candidate.found));
+                unsuited
+                    .push((candidate.found, format!("{} ({}) {reason}", candidate.home.display(), candidate.found)));
                 continue;
             }
         };
@@ -95,7 +97,8 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             JavaSupport::Good => false,
             JavaSupport::Untested(_) => true,
             JavaSupport::Refused(reason) => {
-                unsuited.push(format!("{} ({}): {reason}", candidate.home.display(), candidate.found));
+                unsuited
+                    .push((candidate.found, format!("{} ({}): {reason}", candidate.home.display(), candidate.found)));
                 continue;
             }
         };
@@ -119,9 +122,10 @@ fn best(candidates: Vec<Candidate>, sasl_fails: Option<u32>, kafka: Option<&str>
             best = Some((rank, Java { home, version, major, found: why }));
         }
     }
-    let error = || format!("no suitable Java for Kafka and ZooKeeper: {}; {install}", unsuited.join("; "));
+    let reasons = Vec::from_iter(unsuited.iter().map(|(_, reason)| reason.as_str())).join("; ");
+    let error = || format!("no suitable Java for Kafka and ZooKeeper: {reasons}; {install}");
     let (_, mut java) = best.ok_or_else(error)?;
-    if let Some(reason) = unsuited.iter().find(|reason| reason.contains("(JAVA_HOME)")) {
+    if let Some((_, reason)) = unsuited.iter().find(|(found, _)| *found == "JAVA_HOME") {
         java.found += &format!("; unsuitable: {reason}");
     }
     Ok(java)

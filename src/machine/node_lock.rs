@@ -105,9 +105,13 @@ const LOCK_NAME: &str = "supervisor.lock";
 /// a takeover.
 pub const TAKEOVER_RECORD: &str = "takeover.json";
 
+pub fn lock_file(state_dir: &Path) -> PathBuf {
+    state_dir.join(LOCK_NAME)
+}
+
 /// Whether a supervisor has ever locked this node.
 pub fn was_locked(state_dir: &Path) -> bool {
-    state_dir.join(LOCK_NAME).exists()
+    lock_file(state_dir).exists()
 }
 
 /// The lock of this node; dropping this value releases it. The JVMs do not inherit it, because Rust opens every file
@@ -132,7 +136,7 @@ impl NodeLock {
     /// Locks the node that uses this `state_dir`, and writes the pid of this process to the file, so that a second
     /// supervisor can report it.
     pub fn acquire(state_dir: &Path) -> Result<NodeLock, StartError> {
-        let path = state_dir.join(LOCK_NAME);
+        let path = lock_file(state_dir);
         let failed = |error| StartError::System { what: format!("lock {}", path.display()), error };
         let file = OpenOptions::new()
             .read(true)

@@ -27,13 +27,14 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::machine::node_lock::{StartError, remove_file};
+use crate::model::released_texts;
 use crate::model::{SafetyOutcome, SwitchChange};
 
 use super::status::StatusReport;
 use super::watchdog::WatchdogReport;
 
 /// File name of the socket in `runtime_dir`.
-const SOCKET_NAME: &str = "control.sock";
+pub(crate) const SOCKET_NAME: &str = "control.sock";
 /// Version of requests and answers.
 const VERSION: u32 = 1;
 /// Longest request, in bytes.
@@ -98,6 +99,47 @@ struct Answer {
     version: u32,
     #[serde(flatten)]
     reply: Reply,
+    /// With an error that a command tells from others. kafka-node 0.4.0 sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
+}
+
+const NOT_ALLOWED: &str = "not-allowed";
+const UNKNOWN_VERB: &str = "unknown-verb";
+
+/// Why a request is not carried out.
+#[derive(Debug, PartialEq, Eq)]
+struct Rejection {
+    code: Option<&'static str>,
+    text: String,
+}
+
+impl<T: Into<String>> From<T> for Rejection {
+    fn from(text: T) -> Rejection {
+        Rejection { code: None, text: text.into() }
+    }
+}
+
+/// What a command does about a refusal of the supervisor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalKind {
+    /// The client's user may not request that.
+    NotAllowed,
+    /// The supervisor is older than the command.
+    UnknownVerb,
+    Other,
+}
+
+impl RefusalKind {
+    fn of(code: Option<&str>, reason: &str) -> RefusalKind {
+        match code {
+            Some(NOT_ALLOWED) => RefusalKind::NotAllowed,
+            Some(UNKNOWN_VERB) => RefusalKind::UnknownVerb,
+            None if released_texts::says_unknown_verb(reason) => RefusalKind::UnknownVerb,
+            None if released_texts::says_not_allowed(reason) => RefusalKind::NotAllowed,
+            Some(_) | None => RefusalKind::Other,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -157,7 +199,7 @@ impl Control {
                     });
                 }
                 Err(_) => {
-                    let line = answer_line(Reply::Error("too many connections at once, try again".to_owned()));
+                    let line = answer_line(Err("too many connections at once, try again".into()));
                     let _ = stream.try_write(line.as_bytes());
                 }
             }
@@ -178,11 +220,11 @@ async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<Contr
         Err(error) => Err(error),
         Ok(uid) => match timeout(TALK_LIMIT, read_request(&mut stream)).await {
             Ok(Ok(line)) => answer(&line, uid, requests).await,
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(format!("no complete request within {} s", TALK_LIMIT.as_secs())),
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => Err(format!("no complete request within {} s", TALK_LIMIT.as_secs()).into()),
         },
     };
-    let line = answer_line(reply.unwrap_or_else(Reply::Error));
+    let line = answer_line(reply);
     let _ = timeout(TALK_LIMIT, async {
         stream.write_all(line.as_bytes()).await?;
         stream.shutdown().await
@@ -191,18 +233,19 @@ async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<Contr
 }
 
 /// Allows root, the supervisor's own user and its own group. Returns the client's uid.
-fn authorize(stream: &UnixStream) -> Result<u32, String> {
+fn authorize(stream: &UnixStream) -> Result<u32, Rejection> {
     let peer =
         stream.peer_cred().map_err(|error| format!("cannot determine the user of the client: {error}; try again"))?;
     let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
     if peer.uid() == 0 || peer.uid() == uid || peer.gid() == gid {
         Ok(peer.uid())
     } else {
-        Err(format!(
+        let text = format!(
             "uid {} (gid {}) is not allowed to connect: only root, uid {uid} and gid {gid} are; use sudo",
             peer.uid(),
             peer.gid()
-        ))
+        );
+        Err(Rejection { code: Some(NOT_ALLOWED), text })
     }
 }
 
@@ -217,28 +260,29 @@ async fn read_request(stream: &mut UnixStream) -> Result<Vec<u8>, String> {
 }
 
 /// Only users who may send signals to the supervisor may stop it. Membership of its group is enough to read the report.
-fn may_stop(client_uid: u32) -> Result<(), String> {
+fn may_stop(client_uid: u32) -> Result<(), Rejection> {
     may(client_uid, "stop this node")
 }
 
-fn may(client_uid: u32, what: &str) -> Result<(), String> {
+fn may(client_uid: u32, what: &str) -> Result<(), Rejection> {
     let uid = nix::unistd::geteuid().as_raw();
     if client_uid == 0 || client_uid == uid {
         Ok(())
     } else {
-        Err(format!("uid {client_uid} is not allowed to {what}: only root and uid {uid} are; use sudo"))
+        let text = format!("uid {client_uid} is not allowed to {what}: only root and uid {uid} are; use sudo");
+        Err(Rejection { code: Some(NOT_ALLOWED), text })
     }
 }
 
 /// The answer to one request, or why there is none.
-async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) -> Result<Reply, String> {
+async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) -> Result<Reply, Rejection> {
     let request: Request = serde_json::from_slice(line)
         .map_err(|error| format!("invalid request, expected one line like {{\"verb\":\"status\"}}: {error}"))?;
     if request.version > VERSION {
         return Err(format!(
             "the request has protocol version {}, but the running kafka-node supports only version {VERSION}; after a package update, run systemctl reload kafka-node",
             request.version
-        ));
+        ).into());
     }
     match request.verb.as_str() {
         "status" => Ok(Reply::Status(Box::new(send_to_loop(requests, TALK_LIMIT, ControlRequest::Status).await?))),
@@ -257,7 +301,8 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             Ok(Reply::Stopping(true))
         }
         "read" => {
-            send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await.map(|()| Reply::Stopping(false))
+            send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await?;
+            Ok(Reply::Stopping(false))
         }
         "watchdog" => {
             may(uid, "switch the watchdog")?;
@@ -265,7 +310,10 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             let report = send_to_loop(requests, 2 * TALK_LIMIT, |answer| ControlRequest::Watchdog(change, answer));
             Ok(Reply::Watchdog(Box::new(report.await?)))
         }
-        verb => Err(format!("unknown verb \"{}\" (known: status, stop, reboot, watchdog)", verb.escape_debug())),
+        verb => {
+            let text = format!("unknown verb \"{}\" (known: status, stop, reboot, watchdog)", verb.escape_debug());
+            Err(Rejection { code: Some(UNKNOWN_VERB), text })
+        }
     }
 }
 
@@ -287,9 +335,13 @@ pub(super) async fn send_to_loop<T>(
     }
 }
 
-fn answer_line(reply: Reply) -> String {
+fn answer_line(reply: Result<Reply, Rejection>) -> String {
+    let (reply, code) = match reply {
+        Ok(reply) => (reply, None),
+        Err(Rejection { code, text }) => (Reply::Error(text), code.map(str::to_owned)),
+    };
     // Reports contain nothing that JSON cannot represent. If one did, the client would receive the error as text.
-    let text = serde_json::to_string(&Answer { version: VERSION, reply })
+    let text = serde_json::to_string(&Answer { version: VERSION, reply, code })
         .unwrap_or_else(|error| format!("{{\"version\":{VERSION},\"error\":\"cannot write the answer: {error}\"}}"));
     text + "\n"
 }
@@ -308,7 +360,7 @@ pub enum ControlError {
     /// The supervisor received the request, but sent no complete answer.
     NoAnswer { path: PathBuf, reason: String },
     /// The supervisor refused the request.
-    Refused { reason: String },
+    Refused { kind: RefusalKind, reason: String },
 }
 
 /// Finds the supervisor that was started for `node_tag`, even if its configuration has changed since: its `runtime_dir`
@@ -386,7 +438,9 @@ fn ask<T>(
     let no_answer = |reason| ControlError::NoAnswer { path: path.clone(), reason };
     let line = exchange(stream, &request, limit).map_err(|error| no_answer(error.to_string()))?;
     match serde_json::from_slice(&line) {
-        Ok(Answer { reply: Reply::Error(reason), .. }) => Err(ControlError::Refused { reason }),
+        Ok(Answer { reply: Reply::Error(reason), code, .. }) => {
+            Err(ControlError::Refused { kind: RefusalKind::of(code.as_deref(), &reason), reason })
+        }
         Ok(Answer { reply, .. }) => {
             wanted(reply).ok_or_else(|| no_answer(format!("the response does not contain {}", request.verb)))
         }
@@ -425,7 +479,7 @@ impl fmt::Display for ControlError {
             ControlError::NoAnswer { path, reason } => {
                 write!(f, "kafka-node sent no valid response on {}: {reason}", path.display())
             }
-            ControlError::Refused { reason } => write!(f, "kafka-node refused the request: {reason}"),
+            ControlError::Refused { reason, .. } => write!(f, "kafka-node refused the request: {reason}"),
         }
     }
 }
@@ -469,9 +523,8 @@ mod tests {
     #[test]
     fn bad_requests_are_answered_in_words() {
         for (request, expected) in [
-            (&b"{\"verb\":\"dance\"}\n"[..], "unknown verb \\\"dance\\\" (known: status, stop, reboot, watchdog)"),
             (
-                b"{\"verb\":\"status\",\"version\":2}\n",
+                &b"{\"verb\":\"status\",\"version\":2}\n"[..],
                 "the request has protocol version 2, but the running kafka-node supports only version 1; after a package update, run systemctl reload kafka-node",
             ),
             (b"{\"verb\":\"status\"}\n", "kafka-node is exiting"),
@@ -481,6 +534,8 @@ mod tests {
         }
         assert_eq!(check(b"{\"verb\":\"stop\",\"now\":true}\n"), "{\"version\":1,\"stopping\":true}\n");
         assert_eq!(check(b"{\"verb\":\"reboot\"}\n"), "{\"version\":1,\"reboot\":{\"allowed\":[]}}\n");
+        let unknown = r#"{"version":1,"error":"unknown verb \"dance\" (known: status, stop, reboot, watchdog)","code":"unknown-verb"}"#;
+        assert_eq!(check(b"{\"verb\":\"dance\"}\n").trim_end(), unknown);
         assert!(check(b"\xff\xfe\n").contains("invalid request"));
         assert!(check(b"").contains("invalid request"));
         assert!(check(&[b'x'; 4096]).contains("the request is longer than 4096 bytes"));
@@ -490,7 +545,8 @@ mod tests {
     fn a_stop_is_for_root_and_the_own_user_alone() {
         let own = nix::unistd::geteuid().as_raw();
         assert_eq!((may_stop(0), may_stop(own)), (Ok(()), Ok(())));
-        let error = may_stop(own + 1).expect_err("another user");
+        let Rejection { code, text: error } = may_stop(own + 1).expect_err("another user");
+        assert_eq!([code, None].map(|code| RefusalKind::of(code, &error)), [RefusalKind::NotAllowed; 2]);
         assert!(error.contains(&format!("uid {} is not allowed to stop this node", own + 1)), "{error}");
     }
 

@@ -323,7 +323,7 @@ async fn record_step(
     let Some(release) = roll.release_of(&me.node).cloned() else {
         return match refusal_of_step(config, store, &roll).await {
             Ok(None) => store.mark_roll(me, id, result, limit).await,
-            Ok(Some(reason)) => MarkOutcome::Refused(reason),
+            Ok(Some(refusal)) => refusal,
             Err(error) => MarkOutcome::Unread(error.to_string()),
         };
     };

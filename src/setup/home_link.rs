@@ -7,7 +7,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs::{self};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::UsedPath;
@@ -15,7 +15,6 @@ use crate::jvm::home_paths::paths_in_home;
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::mounts;
 use crate::machine::node_release::{chosen_file, read_release};
-use crate::machine::programs::Programs;
 use crate::model::{MigrationPhase, Release};
 
 use super::Machine;

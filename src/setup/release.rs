@@ -7,13 +7,11 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs::{self};
-use std::io::Read;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::node_release::offsets_file;
-use crate::machine::programs::Programs;
 use crate::plan::features::{may_change, suits_config};
 
 use super::Machine;

@@ -7,6 +7,7 @@ use std::fs;
 use kafka_node::checks::{Guard, Override, Proof};
 use kafka_node::cli::Exit;
 use kafka_node::logs::signatures;
+use kafka_node::model::ObjectionCode;
 use serde::Deserialize;
 
 use crate::codes_in_source::{codes_of, constant};
@@ -64,6 +65,7 @@ struct Section {
 #[serde(rename_all = "lowercase")]
 enum Group {
     Node,
+    Refusal,
     Safety,
     End,
     History,
@@ -83,7 +85,7 @@ impl Page {
 #[test]
 fn every_code_has_one_row_and_no_other_has() {
     let page = Page::read();
-    for group in [Group::Node, Group::Safety, Group::End, Group::History, Group::Exit] {
+    for group in [Group::Node, Group::Refusal, Group::Safety, Group::End, Group::History, Group::Exit] {
         let mut listed = BTreeSet::new();
         for code in page.rows(group).flat_map(|[codes, ..]| codes.split(' ')) {
             assert!(listed.insert(code.to_owned()), "{code} has two rows");
@@ -153,6 +155,7 @@ fn of_program(group: Group) -> BTreeSet<String> {
             codes.extend(signatures().map(|signature| signature.code.to_owned()));
             codes
         }
+        Group::Refusal => ObjectionCode::ALL.iter().map(|code| code.as_str().to_owned()).collect(),
         Group::Safety => model(include_str!("../../core/src/model/denial.rs"), &["Denial", "SafetyRemark"]),
         Group::End => model(include_str!("../../core/src/model/exit.rs"), &["ExitCause", "HangKind", "SignalReason"]),
         Group::History => {

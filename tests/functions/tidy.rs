@@ -28,6 +28,7 @@ const FOLDERS: &[&str] = &[
     "cluster/safety",
     "jvm",
     "report",
+    "examination",
     "workflow",
     "upgrade/stages",
     "upgrade/kraft",

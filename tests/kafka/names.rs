@@ -46,8 +46,8 @@ fn a_plugin_that_the_next_release_lacks_is_named_before_the_upgrade() {
 fn a_plugin_of_the_controller_is_named_too() {
     let text = format!("{KRAFT}[controller.properties]\n\"create.topic.policy.class.name\" = \"own.Policy\"");
     let problems = problems_of_upgrade(&text, "4.4.0", "KAFKA_NODE_TEST_JAVA_17");
-    let plugins: Vec<&String> = problems.iter().filter(|it| it.contains("cannot load")).collect();
-    assert!(plugins.len() == 1 && plugins[0].contains("cannot load own.Policy"), "{problems:#?}");
+    let plugins: Vec<&String> = problems.iter().filter(|it| it.contains("own.Policy")).collect();
+    assert!(plugins.len() == 1 && plugins[0].starts_with("setting-refused: "), "{problems:#?}");
 }
 
 /// What a single node with these tables reports before an upgrade from 2.6.0 to 3.9.1, or from that to 4.4.0.
@@ -63,7 +63,8 @@ fn problems_of_upgrade(tables: &str, to: &str, java: &str) -> Vec<String> {
     config.kafka.home = machine.path().join("kafka");
     config.paths.cache_dir = machine.path().join("cache");
     config.java = JavaHome::Path(provided(java));
-    examine(&config, &config, Release { kafka: to.to_owned(), protocol: None, migration: None }).problems
+    let found = examine(&config, &config, Release { kafka: to.to_owned(), protocol: None, migration: None });
+    found.problems.iter().map(ToString::to_string).collect()
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::fs;
 
 use kafka_node::checks::{Finding, Weight};
 use kafka_node::cluster::preconditions::questions::ask_directly;
-use kafka_node::jvm::next_settings::{Occasion, judge_settings};
+use kafka_node::examination::{Examiner, Occasion, examine};
 use kafka_node::machine::host::{HostRoot, facts};
 use kafka_node::plan::make;
 
@@ -31,7 +31,7 @@ fn judged(release: &str, lines: &str) -> Vec<String> {
     );
     let config = read("127.0.178.9", &text);
     let facts = facts(&config, &HostRoot::machine()).expect("a release and a Java");
-    let found = judge_settings(&make(config, facts), Occasion::Check, ask_directly);
+    let found = examine(&make(config, facts), Occasion::Check, &Examiner::outside(ask_directly));
     assert_eq!(fs::read_dir(dir.path()).expect("the directory").count(), 0);
     let line = |Finding { weight, text, remedy, .. }: &Finding| match weight {
         Weight::Refuse => text.replace("kafka-node.toml", ""),

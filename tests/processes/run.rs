@@ -5,6 +5,7 @@
 
 mod access;
 mod data_loss;
+mod examination;
 mod findings;
 mod former;
 mod guards;

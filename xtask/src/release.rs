@@ -11,10 +11,9 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::cargo::cargo;
 use crate::package::{self, Arch, emulation};
 use crate::task::{Task, check_interrupt};
-use crate::{process, suite, testbed};
+use crate::{suite, testbed};
 use parts::{Part, Work};
 use record::{Record, State};
 
@@ -123,9 +122,7 @@ fn perform(task: &Task, work: &Work) -> Result<String> {
             Ok(package.display().to_string())
         }
         Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
-        Work::Variants => {
-            process::run(&mut cargo(task, &["xtask", "test", "--only", "variants"])).map(|()| String::new())
-        }
+        Work::Variants => crate::suite::variants(task),
         Work::Bed { family, settings, scenarios } => {
             let package = build(*family, Arch::X86_64)?;
             testbed::test_on_fresh_bed(task, BED, *settings, package, scenarios).map(|()| String::new())

@@ -12,13 +12,16 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};
 use crate::membership::placement::Job;
-use crate::model::Presence;
+use crate::model::ObjectionCode::{
+    BrokerDown, ClusterUnavailable, JobUnfinished, NodeSilent, NodeTooOld, OtherCommand, RollInProgress, SetupFailed,
+};
+use crate::model::{Objection, Presence};
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::setup::{SetupPlan, failures, with_old_node};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
-use super::planning::{Planned, Request, broker_down};
+use super::planning::{Planned, Request};
 use super::setup;
 use super::stage::Stage;
 use super::succession::{Succession, behind_job, succession};
@@ -41,7 +44,8 @@ const SILENT: &str = "start it, and see kafka-node why there. The firewalls of t
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Planner {
     /// Finds out what `planning` needs besides the `reports`, and plans. The error has each reason for a refusal.
-    async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc) -> Result<Planned, Vec<String>>;
+    async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc)
+    -> Result<Planned, Vec<Objection>>;
     /// Shows the steps that come before the plan. Returns whether they may be carried out.
     fn agrees_to(&self, setup: &SetupPlan) -> bool;
     /// Lets the supervisor of this node read the documents now.
@@ -105,7 +109,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             let (before, roll) = read().await?;
             let may_set_up = match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
                 (Succession::Yields, _) if !request.fill.is_empty() => {
-                    return Err(refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]));
+                    return Err(refused(job, vec![ApplyDoc::in_progress()]));
                 }
                 (Succession::Joins, Some(last)) => return Ok(Comparison::joining(last, roll.as_ref())),
                 (Succession::Refused(error), _) => return Err(error),
@@ -144,19 +148,19 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             let running = doc.change.as_ref().filter(|_| succession == Succession::Yields);
             // The planner would take the moves of the job for those of an aborted change.
             let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
-            let new = BTreeSet::from_iter(reports.iter().flat_map(|it| &it.new_nodes).map(|it| broker_down(it)));
+            let new = BTreeSet::from_iter(reports.iter().flat_map(|it| it.new_nodes.clone()));
             let planned = match self.planner.plan(request, reports, known).await {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
                 Err(_) if !read().await?.0.has_same_change(&before) => continue,
-                Err(reasons) => {
+                Err(objections) => {
+                    let down = Vec::from_iter(objections.iter().filter(|it| it.is(BrokerDown)).flat_map(|it| &it.node));
                     // A supervisor answers before its broker has registered.
-                    if reasons.iter().any(|reason| new.contains(reason)) {
+                    if down.iter().any(|node| new.contains(*node)) {
                         awaits_brokers.get_or_insert(self.documents.now() + BROKER_LIMIT);
                     }
-                    let is_down = |node: &Node| reasons.contains(&broker_down(node.name.as_str()));
-                    if !self.config.nodes.iter().any(is_down) || awaits_brokers < Some(self.documents.now()) {
-                        return Err(refused(job, &reasons));
+                    if down.is_empty() || awaits_brokers < Some(self.documents.now()) {
+                        return Err(refused(job, objections));
                     }
                     self.planner.tell("waiting for all brokers to run");
                     self.documents.pause(BROKER_PAUSE).await;
@@ -168,17 +172,16 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     return Ok(Comparison::BehindJob(running.clone(), state.clone()));
                 };
                 let reason = format!("the step \"{stage}\" is needed, but {}", behind_job(running, state));
-                return Err(refused(job, &[format!("{reason}; wait for its end, or run kafka-node apply abort")]));
+                let text = format!("{reason}; wait for its end, or run kafka-node apply abort");
+                return Err(refused(job, vec![JobUnfinished.because(text)]));
             }
             if !planned.stages.is_empty() {
                 if let Succession::IfEmpty(error) = succession {
                     return Err(error);
                 }
                 if let Some(roll) = roll.filter(|roll| !roll.is_over() && !ApplyDoc::is_own(roll)) {
-                    return Err(refused(
-                        job,
-                        &[format!("a rolling {} is in progress: see kafka-node roll status", roll.verb)],
-                    ));
+                    let text = format!("a rolling {} is in progress: see kafka-node roll status", roll.verb);
+                    return Err(refused(job, vec![RollInProgress.because(text)]));
                 }
                 self.check_no_upgrade().await?;
             }
@@ -251,7 +254,10 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             }
             let mut nodes = self.config.nodes.iter().map(|node| node.name.as_str());
             match nodes.find(|node| plan.has(node) && reports.iter().all(|report| report.node != *node)) {
-                Some(node) => Err(format!("{node} has not finished its setup: see journalctl -t kafka-node there")),
+                Some(node) => {
+                    let text = "it has not finished its setup: see journalctl -t kafka-node there";
+                    Err(SetupFailed.because(text).on(node).into())
+                }
                 None => Ok(failures(setup::of_nodes(reports))),
             }
         };
@@ -261,7 +267,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 self.planner.tell("every node compares its configuration again");
                 Ok(())
             }
-            failures => Err(refused(None, &failures)),
+            failures => Err(refused(None, failures)),
         }
     }
 
@@ -275,24 +281,24 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             if !doc.has_same_change(before) {
                 return Ok(Ok(Surveyed::Overtaken));
             }
-            let online = self.documents.online().await.map_err(|error| error.to_string())?;
+            let online =
+                self.documents.online().await.map_err(|error| ClusterUnavailable.because(error.to_string()))?;
             let is_old = |it: &&OnlineNode| it.seen.is_older_than(&[0, 4]);
             if let Some(OnlineNode { node, seen, .. }) = online.iter().find(is_old).filter(|_| job.is_some()) {
                 let version = &seen.version;
-                return Ok(Err(format!(
-                    "{node} runs kafka-node {version}, which lacks this job: update its package first"
-                )));
+                let text = format!("{node} runs kafka-node {version}, which lacks this job: update its package first");
+                return Ok(Err(vec![NodeTooOld.because(text)]));
             }
             let silent = match silent(self.config, reports, &online) {
                 Ok(silent) => silent,
-                Err(reason) => return Ok(Err(reason)),
+                Err(objections) => return Ok(Err(objections)),
             };
             // A new node may be unable to answer before the others have opened their firewalls.
             let is_new = |node: &&str| online.iter().all(|it| it.node.as_str() != *node);
             // These answers are no reports. A new question now would keep the other nodes from their setup.
             if doc.survey.as_ref().is_some_and(|survey| survey.sets_up.is_some()) {
                 let busy =
-                    || refused(job, &["another kafka-node apply still sets up the nodes".to_owned()]).to_string();
+                    || refused(job, vec![OtherCommand.because("another kafka-node apply still sets up the nodes")]);
                 return silent.iter().all(is_new).then_some(Ok(Surveyed::SetUp)).ok_or_else(busy);
             }
             let mut reports = sorted(self.config, reports);
@@ -303,7 +309,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 && silent.iter().all(is_new)
                 && let Some(due) = setup::due(self.config, &reports, silent.is_empty())
             {
-                return Ok(due.map(Surveyed::NeedsSetup).map_err(|refusals| refusals.join("\n  ")));
+                return Ok(due.map(Surveyed::NeedsSetup));
             }
             if silent.is_empty() {
                 return Ok(Ok(Surveyed::Reports(reports)));
@@ -312,11 +318,11 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             if patience.take_if(|until| self.documents.now() >= *until).is_some() {
                 self.planner.tell(&format!("waiting for the answer of {silent}"));
             }
-            let mut reasons = vec![format!("kafka-node does not answer on {silent}: {SILENT}")];
-            reasons.extend(setup::hints_for_new_nodes(&reports));
-            Err(refused(job, &reasons).to_string())
+            let mut lines = vec![format!("kafka-node does not answer on {silent}: {SILENT}")];
+            lines.extend(setup::hints_for_new_nodes(&reports));
+            Err(refused(job, vec![NodeSilent.because(lines.join("\n  "))]))
         };
-        question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|reason| refused(job, &[reason]))
+        question::ask(self.documents, SURVEY_LIMIT, pose, judge).await?.map_err(|objections| refused(job, objections))
     }
 }
 
@@ -326,7 +332,11 @@ fn with_survey(doc: &ApplyDoc, id: &str, sets_up: Option<&String>) -> ApplyDoc {
 }
 
 /// The nodes whose answer is missing. Fails if no answer can lead to a plan any more.
-fn silent<'a>(config: &'a Config, reports: &[NodeReport], online: &[OnlineNode]) -> Result<Vec<&'a str>, String> {
+fn silent<'a>(
+    config: &'a Config,
+    reports: &[NodeReport],
+    online: &[OnlineNode],
+) -> Result<Vec<&'a str>, Vec<Objection>> {
     let presence = |node: &Node| online.iter().find(|it| it.node == node.name).map(|it| &it.seen);
     let runs = |node: &Node| presence(node).is_some_and(|seen| seen.status != Presence::STOPPING);
     let report = |node: &Node| reports.iter().find(|report| report.node == node.name.as_str());
@@ -334,15 +344,14 @@ fn silent<'a>(config: &'a Config, reports: &[NodeReport], online: &[OnlineNode])
         config.nodes.iter().filter(|it| report(it).is_none() && (!it.leaves || runs(it))).collect();
     let is_old = |node: &&&Node| presence(node).is_some_and(|it| it.is_older_than(&[0, 3]));
     if let Some(old) = silent.iter().find(is_old) {
-        return Err(format!("{} runs a kafka-node without apply: update its package first", old.name));
+        let text = format!("{} runs a kafka-node without apply: update its package first", old.name);
+        return Err(vec![NodeTooOld.because(text)]);
     }
     // A typing error is the same on all nodes, and this node answers first.
     let own = report(config.this_node())
         .filter(|it| it.needs_setup.is_empty() && it.blocked_by.is_empty() && !it.setup.provides_files);
     match own.filter(|own| !own.problems.is_empty() && !silent.is_empty()) {
-        Some(NodeReport { node, problems, .. }) => {
-            Err(problems.iter().map(|problem| format!("{node}: {problem}")).collect::<Vec<_>>().join("\n  "))
-        }
+        Some(own) => Err(own.objections()),
         None => Ok(silent.iter().map(|node| node.name.as_str()).collect()),
     }
 }
@@ -354,7 +363,7 @@ fn sorted(config: &Config, reports: &[NodeReport]) -> Vec<NodeReport> {
     reports
 }
 
-pub(super) fn refused(job: Option<&Job>, reasons: &[String]) -> CommandError {
+pub(super) fn refused(job: Option<&Job>, objections: Vec<Objection>) -> CommandError {
     let what = job.map_or("apply the configuration".to_owned(), Job::to_string);
-    CommandError::Failed(format!("cannot {what}; nothing was changed:\n  {}", reasons.join("\n  ")))
+    CommandError::listing(&format!("cannot {what}; nothing was changed"), objections)
 }

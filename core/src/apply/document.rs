@@ -21,7 +21,7 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::membership::moves::{Memory, Mode, Moving};
 use crate::membership::placement::Job;
 use crate::model::documents::APPLY;
-use crate::model::{BrokerId, ChangeSeen, NodeName, WorkKind, WorkTask};
+use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, WorkKind, WorkTask, released_texts};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
@@ -36,11 +36,11 @@ const RANK_SECONDS: u64 = 10;
 /// How often ZooKeeper's servers restart together for one stage before an operator has to look.
 const MOST_RESTARTS: u32 = 3;
 pub const CONTINUED: &str = "another node or command has continued the change meanwhile";
-/// The beginning of the reason why a change has stopped that a new plan can complete.
+/// The beginning of the reason why a change has stopped that a new plan can complete. Old nodes read it.
 pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
 pub const EDITED: &str =
     "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
-/// The beginning of the reason of each rolling restart that is a stage.
+/// The beginning of the reason of each rolling restart that is a stage. Old nodes read it.
 pub(super) const ROLL_REASON: &str = "apply, step";
 /// The format version of a document whose job has work left, or whose change secures the cluster.
 const LATEST_FORMAT: u64 = 2;
@@ -178,8 +178,10 @@ impl Procedure for ApplyDoc {
 
 impl LongWork for ApplyDoc {
     const COMMAND: &str = "apply";
-    const IN_PROGRESS: &str =
-        "a change is in progress: to see it, run kafka-node apply status; to end it, kafka-node apply abort";
+    const IN_PROGRESS: (ObjectionCode, &str) = (
+        ObjectionCode::ChangeInProgress,
+        "a change is in progress: to see it, run kafka-node apply status; to end it, kafka-node apply abort",
+    );
     type Stage = Stage;
     type Answer = NodeReport;
 
@@ -225,7 +227,8 @@ impl ApplyDoc {
         one == other
     }
 
-    /// Why a node whose files have this `fingerprint` must not begin its step in `roll`, the stage of a change.
+    /// Why a node whose files have this `fingerprint` must not begin its step in `roll`, the stage of a change:
+    /// the plan is outdated.
     pub fn refusal_of_step(&self, roll: &RollDoc, fingerprint: &str) -> Option<String> {
         let is_planned = |change: &Change| change.flow.roll_id() == roll.id && change.fingerprint == fingerprint;
         (!self.change.as_ref().is_none_or(is_planned)).then(|| EDITED.to_owned())
@@ -233,7 +236,7 @@ impl ApplyDoc {
 
     /// Whether `roll` is a stage of any change.
     pub fn is_own(roll: &RollDoc) -> bool {
-        roll.because.starts_with(ROLL_REASON)
+        roll.is_of_apply.unwrap_or_else(|| released_texts::says_stage_of_apply(&roll.because))
     }
 
     /// The document after `edit` of its change. Fails if that is no longer the change and the stage of `known`.
@@ -258,16 +261,20 @@ impl ApplyDoc {
         roll: Option<&RollDoc>,
         by: &str,
         now: &str,
-    ) -> Result<ApplyDoc, String> {
+    ) -> Result<ApplyDoc, Objection> {
         let mut doc = self.clone();
         let change = doc.change.as_mut().filter(|change| !change.flow.is_over(roll));
-        let change = change.ok_or("no change is in progress")?;
+        let change = change.ok_or_else(|| ObjectionCode::NothingInProgress.because("no change is in progress"))?;
         // A new throttle alone is no reason to refuse.
-        order.check_roll(&change.flow, roll, by).or_else(|reason| throttle.map(drop).ok_or(reason))?;
+        if throttle.is_none() {
+            order
+                .check_roll(&change.flow, roll, by)
+                .map_err(|reason| ObjectionCode::OrderImpossible.because(reason))?;
+        }
         if order == (Order::Resume { agrees: false }) && change.awaits_clients() {
-            return Err(
-                "the next steps close the old ports: see kafka-node apply status, and resume without --throttle".into(),
-            );
+            return Err(ObjectionCode::AgreementMissing.because(
+                "the next steps close the old ports: see kafka-node apply status, and resume without --throttle",
+            ));
         }
         // A tool may give the order on every node.
         if order == Order::Abort && change.is_way_back() && *change.flow.current_state(roll) == RollState::Running {
@@ -323,12 +330,11 @@ impl Change {
         roll.is_some_and(|roll| !roll.is_over() && ApplyDoc::is_own(roll) && self.flow.own_roll(Some(roll)).is_none())
     }
 
-    /// Stops the change, unless an operator has paused or aborted it. Always returns `true`.
-    pub fn stop(&mut self, node: &NodeName, reason: &str) -> bool {
+    /// Stops the change, unless an operator has paused or aborted it.
+    pub fn stop(&mut self, node: &NodeName, code: ObjectionCode, reason: &str) {
         if self.flow.state == RollState::Running {
-            self.flow.state = RollState::Stopped { node: node.to_string(), reason: reason.to_owned() };
+            self.flow.state = RollState::stopped(node, code, reason);
         }
-        true
     }
 
     /// What `node` has to do, and for how many seconds the document must not have changed before.
@@ -396,8 +402,8 @@ impl Change {
     /// The servers have to restart together again, because that of `node` has this `problem`.
     pub fn repeat_parts(&mut self, node: &NodeName, problem: &str) {
         self.parts = Parts { repeated: self.parts.repeated + 1, ..Parts::default() };
-        if self.parts.repeated >= MOST_RESTARTS && self.flow.state == RollState::Running {
-            self.flow.state = RollState::Stopped { node: node.to_string(), reason: problem.to_owned() };
+        if self.parts.repeated >= MOST_RESTARTS {
+            self.stop(node, ObjectionCode::StepFailed, problem);
         }
     }
 

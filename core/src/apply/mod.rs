@@ -5,13 +5,10 @@
 pub mod begin;
 pub mod cluster_facts;
 pub mod document;
-mod entries;
 pub mod irreversible;
-mod job;
 pub mod planning;
 pub mod report;
 pub mod securing;
-mod server_changes;
 pub mod setup;
 pub mod stage;
 pub mod succession;

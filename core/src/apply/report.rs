@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::config::Node;
 use crate::config::security::SecurityPhase;
 use crate::membership::servers::ServerData;
-use crate::model::Role;
+use crate::model::{Objection, ObjectionCode, Role, released_texts};
+use crate::plan::diff::BOOTSTRAP;
 use crate::workflow::setup::NodeSetup;
 
 /// Other nodes read it, so it has no secrets. The fields that are skipped when empty are missing in the report of
@@ -56,8 +57,11 @@ pub struct NodeReport {
     pub setup: NodeSetup,
     /// The other nodes with a port that this node needs and that a firewall filters.
     pub blocked_by: Vec<String>,
-    /// Why this node must not be reloaded or restarted with these files.
+    /// Why this node must not be reloaded or restarted with these files, as lines for an operator.
     pub problems: Vec<String>,
+    /// The code of each problem. kafka-node 0.4.0 drops them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<String>,
     /// What the operator should know before the change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -68,12 +72,42 @@ pub struct Restart {
     pub role: Role,
     /// A few short lines, such as `-Xmx1g -> -Xmx2g`.
     pub reasons: Vec<String>,
+    /// The properties that change, at most [`Restart::MOST_KEYS`]. kafka-node 0.4.0 drops them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
+}
+
+impl Restart {
+    /// The answers of all nodes share one document.
+    pub const MOST_KEYS: usize = 20;
+    /// The properties that decide something. A report names them first, so that no limit cuts them off.
+    pub const DECISIVE_KEYS: [&str; 1] = [BOOTSTRAP];
+
+    /// Whether `key`, one of the [`Restart::DECISIVE_KEYS`], gets another value.
+    pub fn changes(&self, key: &str) -> bool {
+        match &self.keys {
+            Some(keys) => keys.iter().any(|it| it == key),
+            None => self.reasons.iter().any(|reason| released_texts::says_changed(reason, key)),
+        }
+    }
 }
 
 impl NodeReport {
+    pub fn add_problem(&mut self, problem: Objection) {
+        let line = problem.to_string();
+        if !self.problems.contains(&line) {
+            self.problems.push(line);
+            self.codes.push(problem.code);
+        }
+    }
+
+    pub fn objections(&self) -> Vec<Objection> {
+        Objection::of_answer(&self.node, &self.problems, &self.codes)
+    }
+
     /// The refusal, if the entry `node` has other ids than its machine. A role that is gone counts too: its vote is
     /// removed by the id of the entry.
-    pub fn wrong_id(ids: &BTreeMap<Role, i32>, node: &Node) -> Option<String> {
+    pub fn wrong_id(ids: &BTreeMap<Role, i32>, node: &Node) -> Option<Objection> {
         ids.iter().rev().find_map(|(role, id)| {
             let (what, key, wanted) = match role {
                 Role::Kafka => ("broker", "id or broker_id", node.broker.0),
@@ -81,7 +115,8 @@ impl NodeReport {
                 Role::ZooKeeper => ("ZooKeeper server", "id", node.id),
             };
             let help = format!("an id cannot change, so correct {key} there");
-            (*id != wanted).then(|| format!("its {what} has the id {id}, but its [[node]] says {wanted}: {help}"))
+            let text = format!("its {what} has the id {id}, but its [[node]] says {wanted}: {help}");
+            (*id != wanted).then(|| ObjectionCode::IdWrong.because(text))
         })
     }
 
@@ -91,12 +126,12 @@ impl NodeReport {
         self.setup.limited.clone().filter(|_| self.security[0] < SecurityPhase::Closed)
     }
 
-    /// The JVM, the key and the running value of each property that gets another value, as far as `restarts` names it.
-    pub fn changes(&self) -> impl Iterator<Item = (Role, &str, &str)> {
-        let reasons = self.restarts.iter().flat_map(|restart| restart.reasons.iter().map(|it| (restart.role, it)));
-        reasons.filter(|(_, reason)| !reason.contains("not set")).filter_map(|(role, reason)| {
-            let (key, values) = reason.split_once(": ")?;
-            Some((role, key, values.split_once(" -> ")?.0))
+    /// The JVM, the key and the running value of each property that gets another value, as far as the reasons of an old
+    /// node's restarts name it. Later nodes report their `ids` and `server_lines`, which say the same.
+    pub(super) fn replaced_values_of_old_node(&self) -> impl Iterator<Item = (Role, &str, &str)> {
+        self.restarts.iter().filter(|restart| restart.keys.is_none()).flat_map(|restart| {
+            let replaced = restart.reasons.iter().filter_map(|reason| released_texts::replaced_value(reason));
+            replaced.map(|(key, value)| (restart.role, key, value))
         })
     }
 }

@@ -2,14 +2,14 @@
 
 use crate::apply::report::NodeReport;
 use crate::config::Config;
-use crate::model::Role;
+use crate::model::{Objection, Role};
 use crate::workflow::setup::{NodeSetup, SetupPlan};
 
-use super::planning::{differing_files, node_refusals};
+use super::planning::nodes::{differing_files, of_node};
 
 /// The steps that come first, or the reasons why even they are refused. `reports` are those of all nodes that can
 /// answer; `is_complete`: that is every node.
-pub fn due(config: &Config, reports: &[NodeReport], is_complete: bool) -> Option<Result<SetupPlan, Vec<String>>> {
+pub fn due(config: &Config, reports: &[NodeReport], is_complete: bool) -> Option<Result<SetupPlan, Vec<Objection>>> {
     // Nodes that reach each other keep their firewalls, even if kafka-node does not understand them.
     let has_need = |it: &NodeReport| {
         let lacks_files = !it.needs_setup.is_empty() || it.setup.provides_files && !it.problems.is_empty();
@@ -21,7 +21,7 @@ pub fn due(config: &Config, reports: &[NodeReport], is_complete: bool) -> Option
     let hopeless = reports.iter().filter(is_hopeless);
     let refusals = match differing_files(config, reports) {
         Some(refusal) => vec![refusal],
-        None => hopeless.flat_map(|report| node_refusals(report, None)).collect(),
+        None => hopeless.flat_map(|report| of_node(report, None)).collect(),
     };
     Some(if refusals.is_empty() { Ok(plan) } else { Err(refusals) })
 }
@@ -49,6 +49,7 @@ pub(super) fn of_nodes(reports: &[NodeReport]) -> impl Iterator<Item = (&str, &N
 mod tests {
     use super::*;
     use crate::config::security::SecurityPhase::{Closed, Open, Used};
+    use crate::model::ObjectionCode::SetupNeeded;
 
     fn limited(node: &str) -> NodeReport {
         let setup = NodeSetup { limited: Some("only 192.0.2.2".to_owned()), ..NodeSetup::default() };
@@ -74,9 +75,9 @@ mod tests {
 
     #[test]
     fn a_node_that_blocks_another_names_the_rules_that_setup_leaves() {
-        let refusals = node_refusals(&limited("n2"), Some(&limited("n3")));
+        let refusals = of_node(&limited("n2"), Some(&limited("n3")));
         let reason =
             "its firewall or the network blocks n3; also check your own rules, which setup leaves (only 192.0.2.2)";
-        assert_eq!(refusals, [format!("n2: run kafka-node setup there first: {reason}")]);
+        assert_eq!(refusals, [SetupNeeded.because(format!("run kafka-node setup there first: {reason}")).on("n2")]);
     }
 }

@@ -3,10 +3,11 @@
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::placement::Job;
+use crate::model::ObjectionCode;
 use crate::workflow::{CommandError, LongWork};
 
 use super::begin::refused;
-use super::document::{ApplyDoc, OUTDATED};
+use super::document::ApplyDoc;
 use super::stage::Stage;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -37,21 +38,23 @@ pub fn succession(
     let is_same = last.fingerprint == fingerprint && last.job() == job;
     let yields = last.fingerprint == fingerprint && last.job().is_some() && job.is_none();
     let restarts = matches!(last.flow.stage(), Some(Stage::Restart { first: None, .. }));
-    match last.flow.current_state(roll) {
+    let state = last.flow.current_state(roll);
+    match state {
         // Work that is still tentative was withdrawn by kafka-node.
         RollState::Aborted { by } if is_same && !retries && !last.flow.is_tentative => {
             let what = match job {
                 Some(_) => "this job: to run it again, add --retry",
                 None => "the change to this configuration: undo the edit, or run kafka-node apply --retry",
             };
-            Succession::IfEmpty(refused(job, &[format!("{by} has aborted {what}")]))
+            Succession::IfEmpty(refused(
+                job,
+                vec![ObjectionCode::ChangeAborted.because(format!("{by} has aborted {what}"))],
+            ))
         }
         RollState::Done | RollState::Aborted { .. } => Succession::Plans,
         RollState::Running | RollState::Paused { .. } if yields => Succession::Yields,
         RollState::Stopped { .. } if yields && !retries => Succession::Yields,
-        RollState::Stopped { reason, .. } if is_same && !retries && !reason.starts_with(OUTDATED) => {
-            Succession::IfCorrected
-        }
+        RollState::Stopped { .. } if is_same && !retries && !state.is_outdated() => Succession::IfCorrected,
         RollState::Stopped { .. } => Succession::Plans,
         RollState::Running | RollState::Paused { .. } if is_same => Succession::Joins,
         // Clients may need weeks to move. The new change ends with the same stages.
@@ -61,7 +64,7 @@ pub fn succession(
             Succession::Plans
         }
         RollState::Running | RollState::Paused { .. } => {
-            Succession::Refused(refused(job, &[ApplyDoc::IN_PROGRESS.to_owned()]))
+            Succession::Refused(refused(job, vec![ApplyDoc::in_progress()]))
         }
     }
 }

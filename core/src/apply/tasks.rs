@@ -11,6 +11,7 @@ use crate::config::security::SecurityPhase;
 use crate::membership::moves::Mode;
 use crate::membership::placement::{Goal, Layout};
 use crate::model::{BrokerId, Role};
+use crate::workflow::Round;
 
 use super::document::{Change, Duty, OUTDATED};
 use super::stage::Stage;
@@ -19,7 +20,7 @@ use super::stage::Stage;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     Do(Action),
-    /// Stops the change if the action has to wait.
+    /// Stops the change if the action has to wait, or finds that the plan is outdated.
     Require(Action),
     /// One round of the moves: the effects that `moves::decide` returns, each after a [`Task::Renew`].
     Moves(Goal, Mode),
@@ -111,21 +112,23 @@ pub fn of_duty(change: &Change, duty: &Duty<'_>, roll: Option<&RollDoc>, leaving
     }
 }
 
-/// Why [`Action::AwaitDropped`] has to wait. A broker keeps a directory that has any partition at its start.
-pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Result<Option<String>, String> {
+/// The result of [`Action::AwaitDropped`]. A broker keeps a directory that has any partition at its start.
+pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Result<Round, String> {
     for (BrokerId(id), path) in directories {
         let broker = layout.brokers.get(&BrokerId(*id)).filter(|it| it.is_up).ok_or(format!("broker {id} is down"))?;
         let Some(kept) = broker.directories.iter().find(|directory| directory.path == *path) else { continue };
         // Another plan would only restart the broker again.
-        return Ok(Some(match kept.partitions.is_empty() {
-            true => format!(
+        return Ok(match kept.partitions.is_empty() {
+            true => Round::Waits(format!(
                 "broker {id} still uses {path}, which has partitions that are not assigned to it: stop that node, \
                  rename the directory, start the node, and run kafka-node apply resume"
-            ),
-            false => format!("{OUTDATED}: broker {id} still uses {path}, which got a partition during the restart"),
-        }));
+            )),
+            false => Round::Outdated(format!(
+                "{OUTDATED}: broker {id} still uses {path}, which got a partition during the restart"
+            )),
+        });
     }
-    Ok(None)
+    Ok(Round::Done)
 }
 
 fn has_reloaded(change: &Change) -> bool {

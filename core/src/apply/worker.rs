@@ -9,7 +9,7 @@ use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, RoundTiming, Scope};
 use crate::membership::placement::Goal;
-use crate::model::{BrokerId, Moment, NodeName, RollVerb, WorkTask};
+use crate::model::{BrokerId, Moment, NodeName, ObjectionCode, Role, RollVerb, WorkTask};
 use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};
 
@@ -51,18 +51,48 @@ pub struct ApplyWorker<'a, D, S> {
     site: S,
     tasks: TasksOfDuty,
     node: NodeName,
+    /// The brokers that leave, or have left.
     leaving: Vec<BrokerId>,
-    /// What this process wrote last as the worker, and when.
-    beat: Option<(u64, Moment)>,
+    /// `None` until this process has written as the worker.
+    last_write: Option<LastWrite>,
     moving: Moving,
     /// The stage whose last round has left `moving`, which is then newer than the document.
-    unsaved: Option<String>,
-    pace: RoundTiming,
+    stage_of_moving: Option<String>,
+    timing: RoundTiming,
     /// The last round of the moves wants the next one soon.
     hurries: bool,
+    /// For the next rolling restart.
     order: Vec<NodeName>,
     /// The nodes that were seen with kafka-node 0.4.0 or later.
     updated: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy)]
+struct LastWrite {
+    /// The document has this value until another process takes the work over.
+    beat: u64,
+    at: Moment,
+}
+
+/// What follows a task.
+enum Next {
+    Task,
+    /// The task is not done, so the next round begins with the whole list again.
+    Round {
+        waits_for: Option<String>,
+    },
+    /// The task has changed a document, which gives this node another duty.
+    Duty,
+}
+
+impl From<Round> for Next {
+    fn from(round: Round) -> Next {
+        match round {
+            Round::Done => Next::Task,
+            Round::Continues => Next::Round { waits_for: None },
+            Round::Waits(reason) | Round::Outdated(reason) => Next::Round { waits_for: Some(reason) },
+        }
+    }
 }
 
 impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
@@ -91,66 +121,99 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
     ) -> Result<Turn, String> {
         let Some(change) = &doc.change else { return Ok(Turn::Obsolete) };
         let Some((duty, _)) = change.duty(&self.node, roll) else { return Ok(Turn::Obsolete) };
-        let is_own = matches!(duty, Duty::Own(_));
-        // An earlier child of this node can outlive a reload.
-        if !is_own && self.beat.is_some_and(|(beat, _)| beat != change.beat) {
+        if self.was_replaced(change, &duty) {
             return Ok(Turn::Obsolete);
         }
-        if self.unsaved.take() != Some(change.flow.roll_id()) {
-            self.moving = change.moving.clone();
-        }
-        let mut waits = None;
+        self.recall_moves(change);
         for task in (self.tasks)(change, &duty, roll, &self.leaving) {
-            waits = Some(match self.execute(&task, change, roll, outcome).await? {
-                Some(Round::Done) => continue,
-                Some(Round::Continues) => None,
-                Some(Round::Waits(reason)) => Some(reason),
-                None => break,
-            });
-            break;
+            match self.execute(&task, change, roll, outcome).await? {
+                Next::Task => {}
+                Next::Round { waits_for } => return self.end_unfinished(change, &duty, waits_for).await,
+                Next::Duty => break,
+            }
         }
-        let Some(waits) = waits else { return Ok(Turn::Done) };
-        if is_own {
-            return Ok(Turn::HandsOver(waits));
-        }
-        // Only one obstacle is stored, and that of the stage matters more than that of inherited moves.
-        let waits = waits.filter(|_| !(matches!(duty, Duty::Halt(_)) && change.flow.state == RollState::Running));
-        // People should not wait for the first figures.
-        match change.moving.progress.is_none() && self.moving.progress.is_some() {
-            true => self.save(change, |_| {}).await?,
-            false => self.renew(change).await?,
-        }
-        self.unsaved = Some(change.flow.roll_id());
-        Ok(if std::mem::take(&mut self.hurries) && waits.is_none() { Turn::Hurries } else { Turn::Repeats(waits) })
+        Ok(Turn::Done)
     }
 }
 
 impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
-    /// `leaving` are the brokers that leave, or have left.
     pub fn new(documents: &'a D, site: S, tasks: TasksOfDuty, node: NodeName, leaving: Vec<BrokerId>) -> Self {
-        let (beat, moving, unsaved, pace, hurries, order, updated) = Default::default();
-        ApplyWorker { documents, site, tasks, node, leaving, beat, moving, unsaved, pace, hurries, order, updated }
+        ApplyWorker {
+            documents,
+            site,
+            tasks,
+            node,
+            leaving,
+            last_write: None,
+            moving: Moving::default(),
+            stage_of_moving: None,
+            timing: RoundTiming::default(),
+            hurries: false,
+            order: Vec::new(),
+            updated: BTreeSet::new(),
+        }
     }
 
-    /// `None` if the task has given this node another duty.
+    /// Whether another process has written as the worker since this one has. That may be a later child of the same
+    /// node, because a child can outlive a reload. A node's own part needs no worker.
+    fn was_replaced(&self, change: &Change, duty: &Duty<'_>) -> bool {
+        match duty {
+            Duty::Own(_) => false,
+            Duty::Work(_) | Duty::Halt(_) | Duty::FollowOperator => {
+                self.last_write.is_some_and(|write| write.beat != change.beat)
+            }
+        }
+    }
+
+    /// Not every round writes the document, so this process may know more about the moves than it says. That holds only
+    /// for the same stage, and only if the last round has ended without an error.
+    fn recall_moves(&mut self, change: &Change) {
+        if self.stage_of_moving.take() != Some(change.flow.roll_id()) {
+            self.moving = change.moving.clone();
+        }
+    }
+
+    /// Ends a round whose last task is not done.
+    async fn end_unfinished(
+        &mut self,
+        change: &Change,
+        duty: &Duty<'_>,
+        waits_for: Option<String>,
+    ) -> Result<Turn, String> {
+        let obstacle = match duty {
+            // An own part reloads the supervisor or restarts a JVM, and only a new child knows the result.
+            Duty::Own(_) => return Ok(Turn::HandsOver(waits_for)),
+            // These are inherited moves beside a stage. Only one obstacle is stored, and that of the stage matters more.
+            Duty::Halt(_) if change.flow.state == RollState::Running => None,
+            Duty::Halt(_) | Duty::Work(_) | Duty::FollowOperator => waits_for,
+        };
+
+        // The other nodes must see that the worker is alive. The first figures of the moves are written at once, because
+        // an operator waits for them.
+        if change.moving.progress.is_none() && self.moving.progress.is_some() {
+            self.save(change, |_| {}).await?;
+        } else {
+            self.renew(change).await?;
+        }
+        self.stage_of_moving = Some(change.flow.roll_id());
+
+        let hurries = std::mem::take(&mut self.hurries);
+        Ok(if hurries && obstacle.is_none() { Turn::Hurries } else { Turn::Repeats(obstacle) })
+    }
+
     async fn execute(
         &mut self,
         task: &Task,
         change: &Change,
         roll: Option<&RollDoc>,
         outcome: &mut Outcome,
-    ) -> Result<Option<Round>, String> {
-        let (documents, node, flow) = (self.documents, self.node.clone(), &change.flow);
+    ) -> Result<Next, String> {
         match task {
-            Task::Do(action) => return self.site.act(action, change, &mut self.moving, outcome).await.map(Some),
-            Task::Require(action) => {
-                if let Round::Waits(reason) = self.site.act(action, change, &mut self.moving, outcome).await? {
-                    edit(documents, change, |stored| stored.stop(&node, &reason)).await?;
-                    return Ok(None);
-                }
-            }
-            Task::Moves(goal, mode) => return self.moves(change, goal, *mode).await.map(Some),
-            Task::Tend(goal) => _ = self.moves(change, goal, Mode::Abort).await,
+            Task::Do(action) => return Ok(self.site.act(action, change, &mut self.moving, outcome).await?.into()),
+            Task::Require(action) => return self.require(action, change, outcome).await,
+            Task::Moves(goal, mode) => return Ok(self.moves(change, goal, *mode).await?.into()),
+            // Whatever the result, the next task follows: it may be the repair that these moves need.
+            Task::Tend(goal) => drop(self.moves(change, goal, Mode::Abort).await),
             Task::Renew => self.renew(change).await?,
             Task::Save => self.save(change, |_| {}).await?,
             Task::OrderNodes { nodes, first } => {
@@ -158,71 +221,109 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
                 self.order = self.site.order(&nodes, first.as_deref()).await;
             }
             // If an operator has paused the change meanwhile, the next duty is to follow that.
-            Task::BeginRoll(jvms) => {
-                let jvms: Vec<_> = jvms.iter().map(|(node, roles)| (NodeName::new(node), roles.clone())).collect();
-                let because = format!("{ROLL_REASON} {} of {}", flow.done + 1, flow.stages.len());
-                let (id, at, order) = (flow.roll_id(), documents.wall_clock(), self.order.clone());
-                let roll = RollDoc::plan(&id, RollVerb::Restart, &flow.by, &because, &at, order).with_services(&jvms);
-                documents.edit_roll(|last| roll.begin_after(last)).await.map_err(|error| error.to_string())?;
-                return Ok(None);
-            }
-            Task::OrderRoll => {
-                let seen = roll.map(|roll| &roll.id);
-                let follow = |roll: Option<&RollDoc>| match roll.ok_or("there is no rolling restart")? {
-                    roll if Some(&roll.id) == seen && change.replaces(Some(roll)) => roll.abort(&flow.by),
-                    roll => flow.follow_operator(Some(&flow.state), roll),
-                };
-                documents.edit_roll(follow).await.map_err(|error| error.to_string())?;
-            }
+            Task::BeginRoll(jvms) => return self.begin_roll(change, jvms).await.map(|()| Next::Duty),
+            Task::OrderRoll => self.order_roll(change, roll).await?,
             Task::FollowRoll => {
                 let follow = |stored: &mut Change| roll.iter().for_each(|roll| stored.flow.state = roll.state.clone());
                 self.save(change, follow).await?;
             }
-            Task::Rest => self.save(change, |stored| stored.rests = stored.flow.state == flow.state).await?,
-            Task::FinishPart => {
-                // After a repetition has begun, the part must be done again.
-                let finish = |stored: &mut Change| {
-                    if stored.parts.repeated == change.parts.repeated {
-                        stored.finish_part(&node, &documents.wall_clock());
-                    }
-                    true
-                };
-                edit(documents, change, finish).await?;
-            }
+            // After a new order the moves have to halt again.
+            Task::Rest => self.save(change, |stored| stored.rests = stored.flow.state == change.flow.state).await?,
+            Task::FinishPart => self.finish_part(change).await?,
             Task::Complete => {
+                let documents = self.documents;
                 self.save(change, |stored| stored.complete(&documents.wall_clock())).await?;
-                outcome.lines.extend(flow.stage().map(|stage| format!("apply: completed the step \"{stage}\"")));
+                outcome.lines.extend(change.flow.stage().map(|stage| format!("apply: completed the step \"{stage}\"")));
             }
         }
-        Ok(Some(Round::Done))
+        Ok(Next::Task)
     }
 
+    /// Stops the change unless `action` succeeds. No wait would help: an operator has to act, or to plan again.
+    async fn require(&mut self, action: &Action, change: &Change, outcome: &mut Outcome) -> Result<Next, String> {
+        let (code, reason) = match self.site.act(action, change, &mut self.moving, outcome).await? {
+            Round::Done | Round::Continues => return Ok(Next::Task),
+            Round::Waits(reason) => (ObjectionCode::StepFailed, reason),
+            Round::Outdated(reason) => (ObjectionCode::PlanOutdated, reason),
+        };
+        let stop = |stored: &mut Change| {
+            stored.stop(&self.node, code, &reason);
+            true
+        };
+        edit(self.documents, change, stop).await.map(|()| Next::Duty)
+    }
+
+    async fn begin_roll(&self, change: &Change, jvms: &[(String, Vec<Role>)]) -> Result<(), String> {
+        let flow = &change.flow;
+        let jvms: Vec<_> = jvms.iter().map(|(node, roles)| (NodeName::new(node), roles.clone())).collect();
+        let because = format!("{ROLL_REASON} {} of {}", flow.done + 1, flow.stages.len());
+        let at = self.documents.wall_clock();
+        let roll = RollDoc::plan(&flow.roll_id(), RollVerb::Restart, &flow.by, &because, &at, self.order.clone());
+        let roll = RollDoc { is_of_apply: Some(true), ..roll.with_services(&jvms) };
+        self.documents.edit_roll(|last| roll.begin_after(last)).await.map_err(|error| error.to_string())
+    }
+
+    /// Gives the rolling restart the state of the change. One that belongs to a replaced change is aborted, but only if
+    /// it is still the one that was `seen`: a later one may belong to a later change.
+    async fn order_roll(&self, change: &Change, seen: Option<&RollDoc>) -> Result<(), String> {
+        let follow = |stored: Option<&RollDoc>| {
+            let stored = stored.ok_or("there is no rolling restart")?;
+            if seen.is_some_and(|seen| seen.id == stored.id) && change.replaces(Some(stored)) {
+                stored.abort(&change.flow.by)
+            } else {
+                change.flow.follow_operator(Some(&change.flow.state), stored)
+            }
+        };
+        self.documents.edit_roll(follow).await.map_err(|error| error.to_string())
+    }
+
+    async fn finish_part(&self, change: &Change) -> Result<(), String> {
+        let finish = |stored: &mut Change| {
+            // After a repetition has begun, the part must be done again.
+            if stored.parts.repeated == change.parts.repeated {
+                stored.finish_part(&self.node, &self.documents.wall_clock());
+            }
+            true
+        };
+        edit(self.documents, change, finish).await
+    }
+
+    /// One round of the moves. If that only chooses moves, the next one follows at once, and stores them.
     async fn moves(&mut self, change: &Change, goal: &Goal, mode: Mode) -> Result<Round, String> {
         loop {
-            let begun = self.documents.now();
-            let scope = self.pace.scope(begun, self.beat.map(|(_, at)| at), mode, &self.moving);
-            if scope == Scope::Whole {
-                self.moving.memory.has_old_worker = self.has_old_worker(change).await;
-            }
-            self.moving.memory.is_inherited = change.has_inherited_moves() && !change.flow.is_over(None);
-            let Decision { effects, moving, round, hurries } =
-                self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
-            self.pace.has_looked(scope, begun, self.documents.now());
+            let Decision { effects, moving, round, hurries } = self.decide_round(change, goal, mode).await?;
             for effect in effects {
-                if let Effect::Save(moving) = effect {
-                    self.moving = *moving;
-                    self.save(change, |_| {}).await?;
-                } else {
-                    self.renew(change).await?;
-                    self.site.move_replicas(effect).await?;
-                }
+                self.perform(change, effect).await?;
             }
+            // This state holds only after all effects have succeeded.
             self.moving = moving;
             if !self.moving.has_chosen() {
-                self.hurries = hurries && self.pace.allows_haste();
+                self.hurries = hurries && self.timing.allows_haste();
                 return Ok(round);
             }
         }
+    }
+
+    async fn decide_round(&mut self, change: &Change, goal: &Goal, mode: Mode) -> Result<Decision, String> {
+        let begun = self.documents.now();
+        let scope = self.timing.scope(begun, self.last_write.map(|write| write.at), mode, &self.moving);
+        if scope == Scope::Whole {
+            self.moving.memory.has_old_worker = self.has_old_worker(change).await;
+        }
+        self.moving.memory.is_inherited = change.has_inherited_moves() && !change.flow.is_over(None);
+        let decision = self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
+        self.timing.has_looked(scope, begun, self.documents.now());
+        Ok(decision)
+    }
+
+    /// Before each effect on the cluster, this process proves that it still is the worker.
+    async fn perform(&mut self, change: &Change, effect: Effect) -> Result<(), String> {
+        if let Effect::Save(moving) = effect {
+            self.moving = *moving;
+            return self.save(change, |_| {}).await;
+        }
+        self.renew(change).await?;
+        self.site.move_replicas(effect).await
     }
 
     /// Whether kafka-node 0.3.0 could take the work over. A node that is down may return with it. It reads no job.
@@ -238,21 +339,29 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         is_doubtful(&self.updated)
     }
 
-    /// A node that cannot even read the cluster never gets here, so another one takes over.
+    /// Writes as the worker if the last write is old. A node that cannot even read the cluster never gets here, so
+    /// another one takes over.
     async fn renew(&mut self, known: &Change) -> Result<(), String> {
-        match self.beat.is_none_or(|(_, at)| self.documents.now() >= at + BEAT) {
-            true => self.save(known, |_| {}).await,
-            false => Ok(()),
+        if self.last_write.is_some_and(|write| self.documents.now() < write.at + BEAT) {
+            return Ok(());
         }
+        self.save(known, |_| {}).await
     }
 
     /// Writes as the worker, and then does `also`. Fails if another process has become the worker.
     async fn save(&mut self, known: &Change, also: impl Fn(&mut Change)) -> Result<(), String> {
+        let beat = self.last_write.map_or(known.beat, |write| write.beat);
         // The reply may be late, and the other nodes count from the write.
-        let (beat, at) = (self.beat.map_or(known.beat, |(beat, _)| beat), self.documents.now());
-        let work = |change: &mut Change| change.work(&self.node, beat, &self.moving).then(|| also(change)).is_some();
+        let at = self.documents.now();
+        let work = |stored: &mut Change| {
+            let is_worker = stored.work(&self.node, beat, &self.moving);
+            if is_worker {
+                also(stored);
+            }
+            is_worker
+        };
         edit(self.documents, known, work).await?;
-        self.beat = Some((beat + 1, at));
+        self.last_write = Some(LastWrite { beat: beat + 1, at });
         Ok(())
     }
 }

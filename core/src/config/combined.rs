@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::model::Role;
 
+use super::WarningKind;
 use super::controller_properties::ANONYMOUS;
 use super::file::{ConfigError, Files};
 use super::running::Running;
@@ -84,7 +85,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config, node: &Node) {
             let text = format!(
                 "[controller] {key} has no effect, because the controller runs in the broker's JVM: set {instead}"
             );
-            config.warnings.push(files.warning(&[&["controller", key]], text));
+            config.warnings.push(files.warning(&[&["controller", key]], text).of_kind(WarningKind::Ineffective));
         }
     }
     // A separate controller makes ANONYMOUS a super user. Here that user could then read every topic.

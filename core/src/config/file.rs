@@ -453,7 +453,7 @@ impl Files<'_> {
     /// A warning about the first of `paths` that a file contains.
     pub fn warning(&self, paths: &[&[&str]], text: String) -> ConfigWarning {
         let place = paths.iter().map(|path| self.line(path)).find(|place| !place.is_empty());
-        ConfigWarning { place: place.unwrap_or_default(), text }
+        ConfigWarning { place: place.unwrap_or_default(), ..ConfigWarning::of_all(text) }
     }
 }
 

@@ -58,7 +58,7 @@ pub use notation::{WindowTimes, is_url, window_times};
 pub use origin::{Origin, Source, Texts};
 pub use rolling::has_vote;
 pub(crate) use rolling::keeps_stale_members;
-pub use rules::{SHARED_ADDRESS, SHUTDOWN_LIMIT};
+pub use rules::SHUTDOWN_LIMIT;
 pub use running::{OFFLINE, Running, StartedWith};
 pub use secret::{
     HIDDEN, is_secret, masked, masked_command, masked_line, masked_variable, may_show, may_show_variable, secret_values,
@@ -68,7 +68,7 @@ pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets, unrea
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig, StopConfig,
-    WatchdogConfig, ZooKeeperConfig, pairs,
+    WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

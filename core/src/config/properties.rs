@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::model::Role;
 
+use super::WarningKind;
 use super::controller_listeners::is_inherited;
 use super::controller_properties::{authorize_brokers, is_shared};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
@@ -132,7 +133,7 @@ fn service_properties(
                 let text = format!(
                     "kafka-node sets the property \"{key}\" to the same value as this line: remove the property, because it becomes an error if the two values ever differ"
                 );
-                warnings.push(files.warning(&[&path], text));
+                warnings.push(files.warning(&[&path], text).of_kind(WarningKind::Ineffective));
             }
             // The value may be right on another machine, which can have a file of its own.
             Some(_) if !is_this && path[0] != "node" => {}
@@ -235,7 +236,7 @@ fn broker_listeners(
             return Err(refuse(property, &what));
         }
         let text = format!("{key} has no effect: the property \"{property}\" overrides it");
-        warnings.push(files.warning(&keys, text));
+        warnings.push(files.warning(&keys, text).of_kind(WarningKind::Ineffective));
     }
     config.warnings.extend(warnings.into_iter().filter(|_| is_this));
     Ok(listeners)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::model::{BrokerId, HeapOption, MyId, NodeName, Role, Roles, Span};
 
+use super::WarningKind;
 use super::endpoints::{Endpoint, Server};
 use super::file::{ConfigError, Files};
 use super::kind::ClusterKind;
@@ -23,9 +24,6 @@ const BROKER_SHARE: Duration = Duration::from_secs(10 * 60);
 /// The longest `runtime_dir` in bytes. It contains the control socket, and the path of a Unix socket has at most 107
 /// bytes.
 const LONGEST_RUNTIME_DIR: usize = 90;
-
-/// In the warning about two brokers with one address, before that address.
-pub const SHARED_ADDRESS: &str = "both advertise";
 
 type Checked = Result<(), ConfigError>;
 
@@ -474,35 +472,39 @@ fn directories(files: &Files<'_>, config: &mut Config) -> Checked {
 /// Adds warnings about settings that work but are not advisable.
 fn add_warnings(files: &Files<'_>, config: &mut Config) {
     let uses_zookeeper = config.uses_zookeeper();
-    let mut warn = |paths: &[&[&str]], text: String| config.warnings.push(files.warning(paths, text));
+    let mut warn = |kind, paths: &[&[&str]], text| config.warnings.push(files.warning(paths, text).of_kind(kind));
     let members = config.nodes.iter().filter(|node| node.votes && !node.leaves).count();
     if members == 1 {
         let text = "the quorum has only one member (ZooKeeper server or controller): the cluster does not work while that member is down; use three members to survive the loss of one";
-        warn(&[], text.to_owned());
+        warn(WarningKind::Other, &[], text.to_owned());
     } else if members > 0 && members.is_multiple_of(2) {
         let text = format!(
             "the quorum has {members} members (ZooKeeper servers or controllers), an even number: it survives the loss of {} of them, the same as a quorum of {}; use an odd number",
             members / 2 - 1,
             members - 1
         );
-        warn(&[], text);
+        warn(WarningKind::Other, &[], text);
     }
     let places: Vec<_> =
         config.nodes.iter().filter_map(|node| Some((&node.name, &node.client_listener()?.advertised))).collect();
     for (at, (name, place)) in places.iter().enumerate() {
         if let Some((first, _)) = places.iter().take(at).find(|(_, other)| other == place) {
             let text = format!(
-                "according to this configuration, the brokers of {first} and {name} {SHARED_ADDRESS} {place}: remove [kafka] advertised, or write {{name}} or {{address}} instead of the host in advertised.listeners, or set either for each [[node]]"
+                "according to this configuration, the brokers of {first} and {name} both advertise {place}: remove [kafka] advertised, or write {{name}} or {{address}} instead of the host in advertised.listeners, or set either for each [[node]]"
             );
-            warn(&[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]], text);
+            warn(
+                WarningKind::SharedAddress((*place).clone()),
+                &[&["kafka", "properties", "advertised.listeners"], &["kafka", "advertised"]],
+                text,
+            );
         }
     }
     match config.nodes.iter().filter(|node| node.roles.has(Role::Kafka) && !node.leaves).count() {
         0 if uses_zookeeper => {
-            warn(&[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker; unless this is intended, add the role to a [[node]]".to_owned());
+            warn(WarningKind::Other, &[], "no node has the role \"kafka\": this cluster has ZooKeeper servers but no broker; unless this is intended, add the role to a [[node]]".to_owned());
         }
-        0 => warn(&[], "no node has the role \"kafka\": this cluster has controllers but no broker; unless this is intended, add the role to a [[node]]".to_owned()),
-        1 => warn(&[], "the cluster has only one broker: partitions have no second replica; add brokers if the data must survive the loss of a node".to_owned()),
+        0 => warn(WarningKind::Other, &[], "no node has the role \"kafka\": this cluster has controllers but no broker; unless this is intended, add the role to a [[node]]".to_owned()),
+        1 => warn(WarningKind::Other, &[], "the cluster has only one broker: partitions have no second replica; add brokers if the data must survive the loss of a node".to_owned()),
         _ => {}
     }
     for (table, options, variables) in [
@@ -514,7 +516,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
             for name in names.split(' ').filter(|name| variables.iter().any(|variable| variable.key == *name)) {
                 let owner = if (table, key) == ("controller", "class_path") { "kafka" } else { table };
                 let text = format!("{name} has no effect, because no start script runs: set [{owner}] {key} instead");
-                warn(&[&[table, "environment", name]], text);
+                warn(WarningKind::Ineffective, &[&[table, "environment", name]], text);
             }
         }
         // kafka-node sets these properties after the operator's options.
@@ -526,7 +528,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         if let Some(option) = options.iter().find(is_set) {
             let text =
                 format!("{} has no effect: set [{table}] log4j to the path of your log4j file instead", option.text);
-            warn(&[&[table, "jvm_options"]], text);
+            warn(WarningKind::Ineffective, &[&[table, "jvm_options"]], text);
         }
     }
     let listen = &config.http.listen;
@@ -535,6 +537,6 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
         let text = format!(
             "other machines can read the status page at [http] listen {listen} without a password: if this is intended, set [http] expose = true; otherwise listen on 127.0.0.1"
         );
-        warn(&[&["http", "listen"]], text);
+        warn(WarningKind::Other, &[&["http", "listen"]], text);
     }
 }

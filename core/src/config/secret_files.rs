@@ -94,7 +94,7 @@ pub(super) fn mistaken_references(config: &Config) -> Vec<ConfigWarning> {
             "this line sets the property {key}, not {name}; a secret's {} needs braces and {expected}",
             &key[name.len() + 1..]
         );
-        is_of_kafka.then(|| ConfigWarning { place: place.clone(), text })
+        is_of_kafka.then(|| ConfigWarning { place: place.clone(), ..ConfigWarning::of_all(text) })
     };
     let mut warnings: Vec<_> = node.properties.iter().chain(&node.member_properties).filter_map(warning).collect();
     warnings.sort_by(|one, other| one.text.cmp(&other.text));

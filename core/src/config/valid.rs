@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::model::{BrokerId, MyId, NodeName, ReadinessLevel, Role, Roles};
 
 use super::controller_listeners::ControllerListener;
-use super::endpoints::{Ensemble, Listener};
+use super::endpoints::{Endpoint, Ensemble, Listener};
 use super::kind::ClusterKind;
 use super::notation::{self, HOUR, MINUTE};
 use super::origin::Origin;
@@ -518,12 +518,27 @@ pub struct ConfigWarning {
     pub place: String,
     /// One sentence: the problem, and why it matters.
     pub text: String,
+    pub kind: WarningKind,
+}
+
+/// What decisions need to know about a warning.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WarningKind {
+    /// A key, an option or a file has no effect.
+    Ineffective,
+    /// Two brokers advertise this address.
+    SharedAddress(Endpoint),
+    Other,
 }
 
 impl ConfigWarning {
+    pub fn of_kind(self, kind: WarningKind) -> ConfigWarning {
+        ConfigWarning { kind, ..self }
+    }
+
     /// A warning about the whole configuration.
     pub fn of_all(text: String) -> ConfigWarning {
-        ConfigWarning { place: String::new(), text }
+        ConfigWarning { place: String::new(), text, kind: WarningKind::Other }
     }
 }
 

@@ -223,6 +223,8 @@ pub enum StepResult {
     Done,
     /// The step failed, or the node did not become healthy again. Contains the reason. The rolling restart stops.
     Failed(String),
+    /// As `Failed`, after [`MarkOutcome::Outdated`].
+    Outdated(String),
 }
 
 /// The result of recording a [`StepResult`] in the shared plan of the rolling restart.
@@ -232,6 +234,9 @@ pub enum MarkOutcome {
     /// Nothing was written, because another rolling restart has replaced this one, or it is paused or finished.
     /// Contains the reason.
     Refused(String),
+    /// Nothing was written, because the step belongs to a change of `apply` that was planned for other files. Contains
+    /// the reason.
+    Outdated(String),
     /// It is unknown whether the result was written. Contains the reason.
     Unread(String),
 }

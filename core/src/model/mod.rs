@@ -35,10 +35,12 @@ mod id;
 mod loss;
 mod machine;
 mod notice;
+mod objection;
 mod outcome;
 mod partition;
 mod port_clients;
 mod reason;
+pub mod released_texts;
 pub mod settings;
 mod size;
 mod switches;
@@ -62,6 +64,7 @@ pub use id::{BrokerId, DirectoryId, MyId, NodeName, Role, Roles, RunFact, RunId,
 pub use loss::LossKind;
 pub use machine::{ChallengeOutcome, MachineAnswer, NotFencedReason};
 pub use notice::{EventId, Notice, Priority};
+pub use objection::{Objection, ObjectionCode};
 pub use outcome::{
     BrokerOutcome, BrokerReadiness, EnsembleView, FenceOutcome, FencedBroker, Hidden, InSyncOutcome, JvmCounters,
     NodeState, Partitions, PeerView, PreflightOutcome, ProcessState, Progress, QuorumAnswer, QuorumRole, RIGHTS,

@@ -138,7 +138,7 @@ impl WorkProgress {
         };
         let nodes = work.own_roll(roll).map(|roll| nodes(roll, online, now)).unwrap_or_default();
         let (current, detail) = match (state, &work.obstacle) {
-            (RollState::Stopped { node, reason }, _) if nodes.iter().all(|node| node.state != State::Failed) => {
+            (RollState::Stopped { node, reason, .. }, _) if nodes.iter().all(|node| node.state != State::Failed) => {
                 (State::Failed, format!("{node}: {reason}"))
             }
             _ if *state != RollState::Running || work.roll_in_progress(roll).is_some() => {

@@ -233,7 +233,7 @@ impl Supervisor {
         }
         match (outcome, &*result) {
             (MarkOutcome::Unread(_), StepResult::Began) => return self.request_step(now + LOCK_AGAIN),
-            (MarkOutcome::Unread(_), StepResult::Done | StepResult::Failed(_)) => {
+            (MarkOutcome::Unread(_), StepResult::Done | StepResult::Failed(_) | StepResult::Outdated(_)) => {
                 return timer.schedule(now + LOCK_AGAIN);
             }
             (MarkOutcome::Marked, StepResult::Began) => {
@@ -253,11 +253,18 @@ impl Supervisor {
                 *stage = Stage::Record(StepResult::Failed(failure), PollTimer::due(now));
                 return;
             }
+            (MarkOutcome::Outdated(failure), StepResult::Began) => {
+                *stage = Stage::Record(StepResult::Outdated(failure), PollTimer::due(now));
+                return;
+            }
             (MarkOutcome::Marked, StepResult::Done) => self.out.say(Notice::RollDone { id }),
-            (MarkOutcome::Marked, StepResult::Failed(reason)) => {
+            (MarkOutcome::Marked, StepResult::Failed(reason) | StepResult::Outdated(reason)) => {
                 self.out.say(Notice::RollFails { id, reason: reason.clone() });
             }
-            (MarkOutcome::Refused(_), StepResult::Done | StepResult::Failed(_)) => {}
+            (
+                MarkOutcome::Refused(_) | MarkOutcome::Outdated(_),
+                StepResult::Done | StepResult::Failed(_) | StepResult::Outdated(_),
+            ) => {}
         }
         // The step is over, and the rolling restart as last read is outdated.
         self.leaving = Leaving::Staying;

@@ -9,7 +9,9 @@ use std::cell::RefCell;
 
 use crate::cluster::documents::error::DocumentError;
 use crate::cluster::documents::roll::RollState;
+use crate::model::Objection;
 
+use super::error::edit_unless_objected;
 use super::{CommandError, Documents, LongWork};
 
 /// Fails if work of the kind `Other` is in progress.
@@ -25,10 +27,10 @@ pub async fn check<Other: LongWork>(documents: &impl Documents) -> Result<(), Co
 pub async fn begin<W: LongWork, Other: LongWork>(
     documents: &impl Documents,
     id: &str,
-    start: impl Fn(&W) -> Result<Option<W>, String>,
+    start: impl Fn(&W) -> Result<Option<W>, Objection>,
 ) -> Result<bool, CommandError> {
     check::<Other>(documents).await?;
-    let unknown = |error| CommandError::unknown::<W>("the work was started", &error);
+    let done = "the work was started";
     let (before, is_ours) = (RefCell::new(None), |doc: &W| doc.flow().is_some_and(|flow| flow.id == id));
     let store = |doc: &W| {
         // The work is there already if the reply to an earlier try was lost.
@@ -37,10 +39,12 @@ pub async fn begin<W: LongWork, Other: LongWork>(
         before.replace(Some(doc.without_question()));
         Ok(next)
     };
-    if !is_ours(&documents.edit(store).await.map_err(unknown)?) {
+    if !is_ours(&edit_unless_objected(documents, done, store).await?) {
         return Ok(false);
     }
-    let doc = admit::<W, Other>(documents, id, before.take()).await.map_err(unknown)?;
+    let doc = admit::<W, Other>(documents, id, before.take())
+        .await
+        .map_err(|error| CommandError::of_edit::<W>(done, &error))?;
     match doc.flow().is_some_and(|flow| flow.id == id && !flow.is_tentative) {
         true => Ok(true),
         false => Err(excluded::<Other>()),
@@ -76,5 +80,5 @@ async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool,
 }
 
 pub fn excluded<Other: LongWork>() -> CommandError {
-    CommandError::Failed(format!("nothing was changed: {}", Other::IN_PROGRESS))
+    CommandError::unchanged(Other::in_progress())
 }

@@ -6,31 +6,34 @@
 //! what a stage does, and which node does it.
 
 pub mod documents;
+mod error;
 pub mod exclusion;
 pub mod orders;
 pub mod question;
 pub mod setup;
 pub mod worker;
 
-use thiserror::Error;
-
-use crate::cluster::documents::error::DocumentError;
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Workflow;
-use crate::model::{NodeName, WorkTask};
+use crate::model::{NodeName, Objection, ObjectionCode, WorkTask};
 
 pub use documents::Documents;
+pub use error::CommandError;
 
 /// The shared document of one kind of long work.
 pub trait LongWork: Procedure {
     /// The command that starts the work.
     const COMMAND: &'static str;
     /// Why no other work may begin meanwhile.
-    const IN_PROGRESS: &'static str;
+    const IN_PROGRESS: (ObjectionCode, &'static str);
     type Stage: Clone;
     /// What one node answers to the question.
     type Answer: Clone;
+
+    fn in_progress() -> Objection {
+        Self::IN_PROGRESS.0.because(Self::IN_PROGRESS.1)
+    }
 
     /// The last work, finished or not.
     fn flow(&self) -> Option<&Workflow<Self::Stage>>;
@@ -58,30 +61,6 @@ pub enum Round {
     Done,
     Continues,
     Waits(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum CommandError {
-    /// The cluster does not respond, and nothing was changed.
-    #[error("{0}")]
-    Unavailable(String),
-    /// Nothing was changed, but the same command can succeed later.
-    #[error("{0}")]
-    TryLater(String),
-    #[error("{0}")]
-    Failed(String),
-    /// The operator did not agree.
-    #[error("nothing was changed")]
-    Declined,
-}
-
-impl CommandError {
-    pub fn unavailable(error: impl ToString) -> CommandError {
-        CommandError::Unavailable(error.to_string())
-    }
-
-    /// The failed change of the document of `W`, which may have been `done` nevertheless.
-    pub fn unknown<W: LongWork>(done: &str, error: &DocumentError) -> CommandError {
-        CommandError::Failed(format!("{}\n  help: kafka-node {} status", error.describe(done), W::COMMAND))
-    }
+    /// The task cannot be done as it was planned, but a new plan can complete the work.
+    Outdated(String),
 }

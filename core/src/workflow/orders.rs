@@ -4,7 +4,9 @@
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
+use crate::model::Objection;
 
+use super::error::edit_unless_objected;
 use super::{CommandError, Documents, LongWork};
 
 /// `change` returns the document after the order. It is stored first: a worker writes a rolling restart first and then
@@ -13,10 +15,11 @@ pub async fn give<W: LongWork>(
     documents: &impl Documents,
     order: Order,
     by: &str,
-    change: impl Fn(&W) -> Result<W, String>,
+    change: impl Fn(&W) -> Result<W, Objection>,
 ) -> Result<(), CommandError> {
-    let unknown = |error| CommandError::unknown::<W>("the order was stored", &error);
-    let doc = documents.edit(change).await.map_err(unknown)?;
+    let done = "the order was stored";
+    let unknown = |error| CommandError::of_edit::<W>(done, &error);
+    let doc = edit_unless_objected(documents, done, change).await?;
     let (_, roll) = documents.read_with_roll::<W>().await.map_err(unknown)?;
     let Some(flow) = doc.flow().filter(|flow| flow.roll_in_progress(roll.as_ref()).is_some()) else { return Ok(()) };
     // The document has not taken the order, so its rolling restart must not either.

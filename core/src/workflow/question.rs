@@ -8,6 +8,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::model::ObjectionCode::{ClusterUnavailable, OtherCommand};
+
 use super::{CommandError, Documents, LongWork};
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -21,7 +23,7 @@ pub async fn ask<W: LongWork, T>(
     documents: &impl Documents,
     limit: Duration,
     pose: impl Fn(&W, &str) -> W,
-    mut judge: impl AsyncFnMut(&W, &[W::Answer]) -> Result<T, String>,
+    mut judge: impl AsyncFnMut(&W, &[W::Answer]) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     let is_shared = Cell::new(false);
     let store = async || {
@@ -43,13 +45,16 @@ pub async fn ask<W: LongWork, T>(
         // While a node restarts, the store may not respond for a moment.
         let doc = documents.read::<W>().await.map_err(|error| error.to_string());
         let missing = match doc.as_ref().map(|doc| (doc, doc.question())) {
-            Err(error) => error.clone(),
+            Err(error) => ClusterUnavailable.because(error).into(),
             Ok((_, None)) => {
                 id = store().await?.0;
-                "another command has withdrawn the question to the nodes; run this one again".to_owned()
+                OtherCommand
+                    .because("another command has withdrawn the question to the nodes; run this one again")
+                    .into()
             }
             Ok((_, Some(question))) if question.subject != subject => {
-                break Err(format!("another kafka-node {} ran at the same time; run this one again", W::COMMAND));
+                let text = format!("another kafka-node {} ran at the same time; run this one again", W::COMMAND);
+                break Err(OtherCommand.because(text).into());
             }
             Ok((doc, Some(question))) => {
                 if question.id != id {
@@ -73,5 +78,5 @@ pub async fn ask<W: LongWork, T>(
     // Every node reads the document regularly, but only commands need the answers. The next question replaces them.
     let is_ours = |doc: &W| doc.question().is_some_and(|question| question.id == id);
     let _ = documents.edit(|doc: &W| Ok(if is_ours(doc) { doc.without_question() } else { doc.clone() })).await;
-    result.map_err(CommandError::Failed)
+    result
 }

@@ -11,6 +11,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::presence::OnlineNode;
+use crate::model::Objection;
+use crate::model::ObjectionCode::SetupFailed;
 
 /// The longest valid request has 20 bytes.
 pub const REQUEST_BYTES: u64 = 32;
@@ -199,9 +201,10 @@ impl fmt::Display for SetupPlan {
     }
 }
 
-/// One line for each node whose setup has failed.
-pub fn failures<'a>(nodes: impl IntoIterator<Item = (&'a str, &'a NodeSetup)>) -> Vec<String> {
-    nodes.into_iter().filter_map(|(node, it)| Some(format!("{node}: setup failed: {}", it.failure.as_ref()?))).collect()
+/// One for each node whose setup has failed.
+pub fn failures<'a>(nodes: impl IntoIterator<Item = (&'a str, &'a NodeSetup)>) -> Vec<Objection> {
+    let failure = |(node, setup): (&str, &NodeSetup)| Some(SetupFailed.because(setup.failure.as_ref()?).on(node));
+    nodes.into_iter().filter_map(failure).collect()
 }
 
 #[cfg(test)]

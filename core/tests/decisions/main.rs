@@ -9,6 +9,7 @@ mod builder;
 mod codes_in_source;
 mod handover;
 mod moves;
+mod old_nodes;
 mod placement;
 mod safety;
 mod shared_topic;

@@ -584,16 +584,17 @@ fn a_broker_is_behind_once_its_new_replicas_come_no_closer() {
 
 #[test]
 fn the_progress_has_the_rate_or_the_throttle_that_would_finish() {
-    let with = |from: &[i32], round: &Round, seconds: u64, left: &dyn Fn(u64) -> u64| {
+    let with = |from: &[i32], (round, waits_for_copy): &(Round, bool), seconds: u64, left: &dyn Fn(u64) -> u64| {
         let batch = vec![Transfer::Replicas { of: ("t".to_owned(), 0), from: ids(from), to: ids(&[4]) }];
         let (mut meter, mut moving) = (Meter::default(), Moving { batch, ..Moving::default() });
+        moving.memory.waits_for_copy = *waits_for_copy;
         for second in (0..=seconds).step_by(2) {
             moving.progress = Some(MoveProgress { bytes_left: left(second) * MIB, ..MoveProgress::default() });
             meter.measure(Moment::from_origin(Duration::from_secs(second)), 5 * MIB, round, &mut moving);
         }
         moving.progress.map(|it| (it.rate, it.seconds_left, it.needed_throttle)).expect("the progress")
     };
-    let after = |seconds, left: &dyn Fn(u64) -> u64| with(&[1], &Round::Continues, seconds, left);
+    let after = |seconds, left: &dyn Fn(u64) -> u64| with(&[1], &(Round::Continues, false), seconds, left);
     assert_eq!(after(2, &|second| 1000 - 4 * second), (None, None, None));
     assert_eq!(after(100, &|second| 1000 - 4 * second), (Some(4 * MIB), Some(150), None));
     assert_eq!(after(20, &|second| 1000 + 3 * second), (Some(0), None, None));
@@ -604,10 +605,11 @@ fn the_progress_has_the_rate_or_the_throttle_that_would_finish() {
     let mut world = World::new(1, MIB);
     world.start();
     world.cluster.behind.insert(BrokerId(2));
-    for round in [Round::Continues, world.round(Mode::Run)] {
+    let next = |world: &mut World| (world.round(Mode::Run), world.moving.memory.waits_for_copy);
+    for round in [(Round::Continues, false), next(&mut world)] {
         assert_eq!(with(&[1, 2, 3], &round, 30, &|second| 1000 + 3 * second).2, Some(12 * MIB));
         assert_eq!(with(&[1, 2, 3], &round, 30, &|second| 1000 + second).2, Some(8 * MIB));
     }
     world.set_up(2, false);
-    assert_eq!(with(&[1, 2, 3], &world.round(Mode::Run), 30, &|second| 1000 + second).2, None);
+    assert_eq!(with(&[1, 2, 3], &next(&mut world), 30, &|second| 1000 + second).2, None);
 }

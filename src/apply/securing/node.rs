@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::apply::report::NodeReport;
 use crate::apply::securing::phases::{self, Choice, LastReady};
+use crate::checks::Guard;
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::NoConnection;
 use crate::client::kafka::broker::KafkaErrorKind;
@@ -16,12 +17,11 @@ use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
 use crate::config::{Config, Running};
+use crate::examination::{self, Examiner, Occasion, Summary, plan_here};
 use crate::jvm::former::Record;
-use crate::jvm::restart_check::check_next_start;
 use crate::machine::chosen_security::{self, in_phase};
-use crate::machine::host::{HostRoot, facts};
-use crate::model::{BrokerId, RegistrationOutcome, Role};
-use crate::plan::make;
+use crate::model::ObjectionCode::{FilesInvalid, SecuredOtherwise};
+use crate::model::{BrokerId, Objection, RegistrationOutcome, Role};
 
 /// For one attempt to change the ACLs of all znodes.
 const ZNODES_LIMIT: Duration = Duration::from_secs(240);
@@ -36,11 +36,11 @@ pub(crate) fn examine(report: &mut NodeReport, files: &Config, running: &Running
     if report.security == [Open; 2] && has_own_security(&files.as_running(running)) {
         let problem = "[security] enabled is for clusters without TLS, logins and ACLs, because it would lock out the \
                        users of this one: remove the key";
-        return report.problems.push(problem.to_owned());
+        return report.add_problem(SecuredOtherwise.because(problem));
     }
     // The phase between these two has no setting that both lack.
     let checked = [Offered, Closed].into_iter().filter(|phase| *phase > chosen).try_for_each(|it| rehearse(files, it));
-    report.problems.extend(checked.err());
+    checked.err().into_iter().flatten().for_each(|problem| report.add_problem(problem));
     report.notes.extend(in_phase(files, Closed).iter().flat_map(|closed| lost_hosts(files, closed)));
 }
 
@@ -59,12 +59,17 @@ fn has_own_security(config: &Config) -> bool {
         || properties.any(|it| it.key == "authorizer.class.name" && !it.value.trim().is_empty())
 }
 
-fn rehearse(files: &Config, phase: SecurityPhase) -> Result<(), String> {
-    let config = in_phase(files, phase).map_err(|error| error.one_line().to_owned())?.at_end_of_change();
-    let help = "copy the node's bundle from kafka-node cert create, and run kafka-node setup";
-    config.require_secrets().map_err(|error| format!("{error}; {help}"))?;
-    let facts = facts(&config, &HostRoot::machine()).map_err(|error| error.to_string())?;
-    check_next_start(&make(config, facts), ask_directly).map(drop)
+fn rehearse(files: &Config, phase: SecurityPhase) -> Result<(), Vec<Objection>> {
+    let config = in_phase(files, phase).map_err(|error| vec![FilesInvalid.because(error.one_line())])?;
+    let plan = plan_here(config.at_end_of_change()).map_err(|finding| vec![finding.objection()])?;
+    let mut findings =
+        examination::examine(&plan, Occasion::LaterPhase, &Examiner::in_service(ask_directly, Vec::new()));
+    // The present phase has its secrets, so these are the bundle's.
+    for finding in findings.iter_mut().filter(|finding| finding.code == Guard::SecretUnreadable.code()) {
+        finding.remedy = "copy the node's bundle from kafka-node cert create, and run kafka-node setup".to_owned();
+    }
+    let refusals = Summary::of(&findings).refusals;
+    if refusals.is_empty() { Ok(()) } else { Err(refusals) }
 }
 
 /// Stores `phase`, or returns why not.

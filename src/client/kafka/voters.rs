@@ -31,13 +31,31 @@ pub async fn remove(leader: &Controller, cluster: &str, id: i32, directory: Dire
 
 /// Lets `leader` forget a controller that has no vote (Kafka 4.4).
 pub async fn unregister(leader: &Controller, id: i32) -> Result<(), String> {
-    match change(leader, UNREGISTER_CONTROLLER, &id.to_be_bytes()).await {
-        Err(error) if error.contains(&error_code(CONTROLLER_ID_NOT_REGISTERED)) => Ok(()),
-        result => result,
+    match send(leader, UNREGISTER_CONTROLLER, &id.to_be_bytes()).await? {
+        Reply { code: CONTROLLER_ID_NOT_REGISTERED, .. } => Ok(()),
+        reply => reply.into_result(),
     }
 }
 
 async fn change(leader: &Controller, api: (i16, i16), fields: &[u8]) -> Result<(), String> {
+    send(leader, api, fields).await?.into_result()
+}
+
+struct Reply {
+    code: i16,
+    message: String,
+}
+
+impl Reply {
+    fn into_result(self) -> Result<(), String> {
+        match self.code {
+            0 => Ok(()),
+            code => Err(format!("the active controller replied with {}: {}", error_code(code), self.message)),
+        }
+    }
+}
+
+async fn send(leader: &Controller, api: (i16, i16), fields: &[u8]) -> Result<Reply, String> {
     // Neither the header nor the request has tagged fields.
     let reply = leader.send(&request(api, CORRELATION, &[&[0], fields, &[0]].concat())).await;
     let reply = reply.map_err(|failure| failure.to_string())?;
@@ -46,5 +64,5 @@ async fn change(leader: &Controller, api: (i16, i16), fields: &[u8]) -> Result<(
     fields.int("the throttle time")?;
     let (code, message) = (fields.short("the error code")?, fields.compact_text("the error message")?);
     let message: String = String::from_utf8_lossy(message).chars().filter(|c| !c.is_control()).take(200).collect();
-    if code == 0 { Ok(()) } else { Err(format!("the active controller replied with {}: {message}", error_code(code))) }
+    Ok(Reply { code, message })
 }

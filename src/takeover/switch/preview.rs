@@ -6,10 +6,11 @@
 
 use crate::checks::{Finding, Weight, service_user, survey};
 use crate::cluster::preconditions::logins::keytabs;
+use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
+use crate::examination::{self, Examiner, Occasion};
 use crate::inspection::node::{access, examine};
-use crate::jvm::next_settings::judge_options;
 use crate::machine::host::HostRoot;
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::report::ask;
@@ -59,7 +60,7 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
             let properties = std::fs::read(&service.jvm.properties).unwrap_or_default();
             changed.push((service.jvm.clone(), changes(spec, &service.jvm, properties, user, &limit)));
         }
-        findings.extend(judge_options(&plan));
+        findings.extend(examination::examine(&plan, Occasion::Takeover, &Examiner::outside(ask_directly)));
     }
     // Root has read them. A failure of runuser itself has a message, and proves nothing.
     let is_closed = |path: &&str| {

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::{chosen_release, last_run, offsets_file, release_of};
+use crate::model::ObjectionCode::{ControllerPortClosed, FilesInvalid, MigrationUnsupported};
 use crate::model::{Migration, MigrationPhase, Release, Role};
 use crate::plan::inter_broker::InterBroker;
 use crate::report::ask;
@@ -41,9 +42,14 @@ pub async fn answer(config: &Config, planned: &Config, check: &ReleaseCheck) -> 
     if check.cluster.is_some() {
         answer.remarks.extend(secured::remark(config).map(str::to_owned));
         // The port of the controllers may be new in the files.
-        answer.problems.extend(unreachable_controllers(files.as_ref().unwrap_or(config)).await);
-        if answer.problems.is_empty() && secured::is_before_controllers(config) {
-            answer.problems.extend(inventory::check_comparable(config, CLUSTER_TIMEOUT).await.err());
+        for problem in unreachable_controllers(files.as_ref().unwrap_or(config)).await {
+            answer.add_problem(ControllerPortClosed.because(problem));
+        }
+        if answer.problems.is_empty()
+            && secured::is_before_controllers(config)
+            && let Err(problem) = inventory::check_comparable(config, CLUSTER_TIMEOUT).await
+        {
+            answer.add_problem(MigrationUnsupported.because(problem));
         }
     }
     Ok(answer)
@@ -64,9 +70,8 @@ fn answer_by_files(planned: &Config, check: &ReleaseCheck) -> CheckAnswer {
         Ok(config) => answer_for(&config, check),
         Err(error) => {
             let mut answer = answer_for(planned, check);
-            answer
-                .problems
-                .push(format!("this node would not start again; fix its configuration: {}", error.one_line()));
+            let text = format!("this node would not start again; fix its configuration: {}", error.one_line());
+            answer.add_problem(FilesInvalid.because(text));
             answer
         }
     }
@@ -89,19 +94,23 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
                 let migration = Migration { phase: MigrationPhase::Done, cluster: cluster.clone(), bridge: None };
                 examine(config, &next, release(Some(migration)))
             }
-            Err(problems) => ReleaseReport { problems, ..ReleaseReport::default() },
+            Err(problems) => {
+                let problems = problems.into_iter().map(|text| MigrationUnsupported.because(text)).collect();
+                ReleaseReport { problems, ..ReleaseReport::default() }
+            }
         },
     };
-    CheckAnswer {
+    let mut answer = CheckAnswer {
         node: config.this_node().name.to_string(),
         runs: running(config),
         ran_kafka_4: offsets_file(config).exists(),
-        problems: report.problems,
         remarks: report.remarks,
         files: report.files,
         quorum,
-        setup: NodeSetup::default(),
-    }
+        ..CheckAnswer::default()
+    };
+    report.problems.into_iter().for_each(|problem| answer.add_problem(problem));
+    answer
 }
 
 /// What this node runs now: the release of the JVMs, not that of the next start.

@@ -12,9 +12,11 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError}
 use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
+use crate::model::Objection;
+use crate::model::ObjectionCode::{ClusterUnavailable, Interrupted, NodeNotStopped, NodeSilent, NodeTooOld};
 use crate::upgrade::kraft::{proofs, secured};
 use crate::upgrade::settings::apply;
-use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::order::stopping_node;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
@@ -33,6 +35,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The person who runs the command.
 pub(crate) trait Operator {
     fn tell(&self, text: &str);
+    /// Shows the plan. Without stages there is nothing to do.
+    fn show(&self, upgrade: &Upgrade, notes: &[String]);
     /// Shows the steps that come before the plan. Returns whether they may be carried out.
     fn agrees_to(&self, setup: &SetupPlan) -> bool;
     /// Whether the upgrade that was just shown may start.
@@ -68,9 +72,9 @@ impl<O: Operator> Command<'_, O> {
     /// Changes the state of the upgrade, and that of its rolling restart if there is one.
     pub async fn order(&self, order: Order) -> Result<(), CommandError> {
         let by = self.by.as_str();
-        let (doc, roll) = read(self.store).await.map_err(|error| CommandError::Failed(error.to_string()))?;
+        let (doc, roll) = read(self.store).await.map_err(|error| ClusterUnavailable.because(error.to_string()))?;
         let current = order.check(&doc, roll.as_ref(), by)?;
-        let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(|refusal| refusal.to_string());
+        let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(Objection::from);
         orders::give(self.store, order, by, change).await
     }
 
@@ -127,12 +131,10 @@ impl<O: Operator> Command<'_, O> {
                 Err(Unplanned::Needs(need)) => self.find_out(need, request, &mut known).await?,
             }
         };
-        notes.iter().for_each(|note| self.operator.tell(&format!("note: {note}")));
+        self.operator.show(&upgrade, &notes);
         if upgrade.stages.is_empty() {
-            self.operator.tell(&format!("nothing to do: every node runs {}", upgrade.to));
             return Ok(Begun::NothingToDo);
         }
-        self.operator.tell(&upgrade.plan_text());
         if is_dry_run {
             return Ok(Begun::DryRun);
         }
@@ -144,7 +146,7 @@ impl<O: Operator> Command<'_, O> {
         if last.is_some_and(|last| last.roll_in_progress(roll.as_ref()).is_some()) {
             self.order(Order::Abort).await?;
         }
-        let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(|refusal| refusal.to_string());
+        let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(Objection::from);
         exclusion::begin::<_, Other>(self.store, &upgrade.id, start).await.map(|_| Begun::Started)
     }
 
@@ -166,10 +168,14 @@ impl<O: Operator> Command<'_, O> {
             }
             Need::Way => known.way = Some(self.way(request.version(known)?).await?),
             Need::Settings => {
-                known.settings = Some(apply::read(self.config, CLUSTER_TIMEOUT).await.map_err(CommandError::Failed)?)
+                known.settings = Some(
+                    apply::read(self.config, CLUSTER_TIMEOUT).await.map_err(|text| ClusterUnavailable.because(text))?,
+                )
             }
             Need::Features => {
-                known.features = Some(of_cluster(self.config, CLUSTER_TIMEOUT).await.map_err(CommandError::Failed)?)
+                known.features = Some(
+                    of_cluster(self.config, CLUSTER_TIMEOUT).await.map_err(|text| ClusterUnavailable.because(text))?,
+                )
             }
         }
         Ok(())
@@ -191,7 +197,7 @@ impl<O: Operator> Command<'_, O> {
                 let reason = format!(
                     "{node} runs kafka-node {version}, which cannot migrate a secured cluster: first update its package"
                 );
-                return Err(refuse(&reason).into());
+                return Err(NodeTooOld.because(format!("cannot upgrade to Kafka {to}: {reason}")).into());
             }
         }
         let cluster = match config.with_controllers().and_then(Config::cluster_id) {
@@ -213,7 +219,7 @@ impl<O: Operator> Command<'_, O> {
             })
         };
         self.unless_interrupted(async {
-            poll(Deadline::after(CHECK_LIMIT), PAUSE, attempt).await.map_err(CommandError::Failed)
+            poll(Deadline::after(CHECK_LIMIT), PAUSE, attempt).await.map_err(|text| NodeNotStopped.because(text).into())
         })
         .await
     }
@@ -239,12 +245,14 @@ impl<O: Operator> Command<'_, O> {
                 return Ok(Ok(answers.to_vec()));
             }
             let help = "run on each of these nodes: kafka-node why, and journalctl -u kafka-node";
-            let late = || format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", "));
+            let late = || {
+                NodeSilent.because(format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", "))).into()
+            };
             self.cannot_answer(&silent).await.map(Err).ok_or_else(late)
         };
         self.unless_interrupted(question::ask(self.store, CHECK_LIMIT, pose, judge))
             .await?
-            .map_err(CommandError::Failed)
+            .map_err(|text| NodeTooOld.because(text).into())
     }
 
     /// Waits until the nodes of `plan` have set themselves up for this version of Kafka.
@@ -264,7 +272,9 @@ impl<O: Operator> Command<'_, O> {
             }
             let online = self.store.online().await.unwrap_or_default();
             match busy.iter().find(|node| online.iter().all(|it| it.node.as_str() != **node)) {
-                Some(node) if patience.is_over() => return Ok(vec![format!("kafka-node no longer runs on {node}")]),
+                Some(node) if patience.is_over() => {
+                    return Ok(vec![NodeSilent.because(format!("kafka-node no longer runs on {node}"))]);
+                }
                 Some(_) => {}
                 None => patience = Deadline::after(CHECK_LIMIT),
             }
@@ -273,7 +283,9 @@ impl<O: Operator> Command<'_, O> {
                 self.operator.tell(&text);
                 told = text;
             }
-            Err(format!("gave up {told}\n  help: run there: journalctl -u 'kafka-node-setup@*'"))
+            Err(NodeSilent
+                .because(format!("gave up {told}\n  help: run there: journalctl -u 'kafka-node-setup@*'"))
+                .into())
         };
         match self.unless_interrupted(question::ask(self.store, SETUP_LIMIT, pose, judge)).await? {
             obstacles if obstacles.is_empty() => Ok(()),
@@ -301,6 +313,10 @@ impl<O: Operator> Command<'_, O> {
             () = self.operator.interrupts() => {}
         }
         let _ = self.store.edit(REQUEST_TIMEOUT, |doc: &UpgradeDoc| Ok(doc.without_question())).await;
-        Err(CommandError::Failed("\ninterrupted; nothing was changed".to_owned()))
+        // The terminal has printed ^C in the present line.
+        Err(CommandError::Failed {
+            head: "\n".to_owned(),
+            objections: vec![Interrupted.because("nothing was changed")],
+        })
     }
 }

@@ -7,8 +7,8 @@ use kafka_node::checks::sorted;
 use kafka_node::cluster::preconditions::questions::{Answer, Ask};
 use kafka_node::config::security::{KAFKA_LOGIN, STORE_PASSWORD, SecurityPhase};
 use kafka_node::config::{Config, Running, Source, StartedWith, load};
-use kafka_node::jvm::next_security::judge_security;
-use kafka_node::jvm::next_settings::{Occasion, judge_settings};
+use kafka_node::examination::security::judge_security;
+use kafka_node::examination::{Examiner, Occasion, examine};
 use kafka_node::machine::chosen_security::in_phase;
 use kafka_node::model::MigrationPhase::{Brokers, Copying, Done, Enabled, Finalized};
 use kafka_node::model::Role;
@@ -154,7 +154,8 @@ fn a_reload_is_not_refused() {
          kafka.log_dirs = ['{at}/k']\nzookeeper.data_dir = '{at}/z'"
     );
     let plan = plan(&[ACL, &paths]);
-    let refuses = |occasion| judge_settings(&plan, occasion, SILENT).iter().any(|it| it.code == "brokers-denied");
+    let refuses =
+        |occasion| examine(&plan, occasion, &Examiner::outside(SILENT)).iter().any(|it| it.code == "brokers-denied");
     let occasions = [Occasion::Check, Occasion::Apply, Occasion::Restart, Occasion::Reload];
     assert_eq!(occasions.map(refuses), [true, true, true, false]);
 }

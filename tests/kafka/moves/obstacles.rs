@@ -53,7 +53,7 @@ impl Cluster<'_> {
             if last.replace(found.clone()).as_ref() != Some(&found) {
                 println!("{found:?}");
             }
-            let has_text = found.refusals.iter().chain(&found.notes).all(|it| it.contains(text));
+            let has_text = found.refusals.iter().map(|it| &it.text).chain(&found.notes).all(|it| it.contains(text));
             (has_text && (found.refusals.len(), found.notes.len()) == counts).then_some(())
         })
         .await;

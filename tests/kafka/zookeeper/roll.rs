@@ -87,7 +87,8 @@ async fn one_roll_at_a_time_and_one_that_failed_stops() {
     assert!(refused.is_err_and(|error| error.to_string().contains("in progress") && error.to_string().contains("ops")));
     assert_eq!(mark(&session, 1, StepResult::Began).await, MarkOutcome::Marked);
     assert_eq!(mark(&session, 1, StepResult::Failed("no quorum".into())).await, MarkOutcome::Marked);
-    let stopped = RollState::Stopped { node: "kafkanode1".into(), reason: "no quorum".into() };
+    let stopped =
+        RollState::Stopped { node: "kafkanode1".into(), reason: "no quorum".into(), code: Some("step-failed".into()) };
     assert_eq!(roll(&session).await.state, stopped);
     assert!(matches!(mark(&session, 2, StepResult::Began).await, MarkOutcome::Refused(_)));
     session.change_roll(LIMIT, |roll| roll.abort("ops")).await.expect("aborted");

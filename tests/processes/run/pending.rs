@@ -79,7 +79,10 @@ fn what_a_jvm_read_at_its_start_needs_a_restart_only_if_its_content_changes() {
 async fn report(loaded: &Config) -> NodeReport {
     let mut report = examine(loaded).await;
     // The installed program is this test.
-    report.problems.retain(|problem| !problem.contains("--version exited"));
+    if let Some(index) = report.codes.iter().position(|code| code == "program-broken") {
+        report.problems.remove(index);
+        report.codes.remove(index);
+    }
     report
 }
 

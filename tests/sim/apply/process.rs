@@ -155,7 +155,7 @@ impl<W: Surroundings> Link<W> {
         self.is_before_effect.set(false);
     }
 
-    pub async fn sleep(&self, span: Duration) {
+    pub async fn let_pass(&self, span: Duration) {
         self.sleeps_until.set(self.world.borrow().now() + span.as_secs().max(1));
         self.step().await;
     }
@@ -281,7 +281,7 @@ impl Documents for Link {
     }
 
     async fn pause(&self, span: Duration) {
-        self.sleep(span).await;
+        self.let_pass(span).await;
     }
 
     fn now(&self) -> Moment {

@@ -38,6 +38,7 @@ use kafka_node_core::apply::tasks::of_duty;
 use kafka_node_core::apply::worker::TasksOfDuty;
 use kafka_node_core::config::Config;
 use kafka_node_core::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
+use kafka_node_core::model::Objection;
 use kafka_node_core::model::Role;
 
 use crate::invariants::Broken;
@@ -50,7 +51,7 @@ use self::world::{Counts, World};
 /// The code under test, in which `flaws` replaces a part.
 #[derive(Clone, Copy)]
 pub struct Decisions {
-    plan: fn(&Config, &Request, &Known) -> Result<Planned, Vec<String>>,
+    plan: fn(&Config, &Request, &Known) -> Result<Planned, Vec<Objection>>,
     tasks: TasksOfDuty,
     choice: fn(SecurityPhase, SecurityPhase) -> Choice,
     reported: fn(SecurityPhase, &[LastReady]) -> [SecurityPhase; 2],

@@ -14,6 +14,7 @@ use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::membership::voters::step::Request;
 use kafka_node_core::model::NodeName;
 use kafka_node_core::model::settings::{Alteration, Resource};
+use kafka_node_core::model::{Objection, ObjectionCode};
 use kafka_node_core::workflow::Round;
 use kafka_node_core::workflow::setup::{NodeSetup, SetupPlan};
 use kafka_node_core::workflow::worker::Outcome;
@@ -80,9 +81,13 @@ impl Site for Link {
         let waits = |reason: Option<String>| reason.map_or(Round::Done, Round::Waits);
         let local = |effect: &mut dyn FnMut(&mut World) -> Round| Ok(effect(&mut self.world.borrow_mut()));
         match action {
-            Action::SameFiles => {
-                local(&mut |world| waits((world.config.fingerprint != change.fingerprint).then(|| EDITED.to_owned())))
-            }
+            Action::SameFiles => local(&mut |world| {
+                if world.config.fingerprint == change.fingerprint {
+                    Round::Done
+                } else {
+                    Round::Outdated(EDITED.to_owned())
+                }
+            }),
             Action::SameLoaded => local(&mut |world| {
                 let is_planned = |files: &Files| world.fingerprints[files] == change.fingerprint;
                 if is_planned(&world.machines[node].loaded) {
@@ -90,7 +95,7 @@ impl Site for Link {
                 }
                 outcome.reloads = is_planned(&world.files);
                 if !outcome.reloads {
-                    return Round::Waits(EDITED.to_owned());
+                    return Round::Outdated(EDITED.to_owned());
                 }
                 world.machines[node].loaded = world.files.clone();
                 Round::Continues
@@ -125,7 +130,7 @@ impl Site for Link {
             }
             Action::AwaitDropped(directories) => {
                 let layout = self.request(|world| Ok(world.cluster.observe(&world.files.brokers()).layout)).await?;
-                kept_directory(&layout, directories).map(waits)
+                kept_directory(&layout, directories)
             }
             Action::AwaitStopped { node, .. } => {
                 let look = |world: &mut World| {
@@ -162,8 +167,10 @@ impl Planner for Link {
         request: &planning::Request,
         reports: Vec<NodeReport>,
         doc: ApplyDoc,
-    ) -> Result<Planned, Vec<String>> {
-        self.request(|world| Ok(world.plan(request, reports, doc))).await.map_err(|error| vec![error])?
+    ) -> Result<Planned, Vec<Objection>> {
+        self.request(|world| Ok(world.plan(request, reports, doc)))
+            .await
+            .map_err(|error| vec![ObjectionCode::ClusterUnavailable.because(error)])?
     }
 
     fn agrees_to(&self, _: &SetupPlan) -> bool {
@@ -185,7 +192,7 @@ impl World {
         request: &planning::Request,
         reports: Vec<NodeReport>,
         doc: ApplyDoc,
-    ) -> Result<Planned, Vec<String>> {
+    ) -> Result<Planned, Vec<Objection>> {
         let observed = self.cluster.observe(&self.files.brokers());
         let (running, quorum) =
             (kafka_node_core::membership::moves::running(&observed), Some(self.cluster.describe(false)));

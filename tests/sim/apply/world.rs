@@ -13,6 +13,7 @@ use kafka_node_core::config::Config;
 use kafka_node_core::membership::moves::{Decision, Key, Mode, Moving, Observed, Values};
 use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::membership::voters::step::Request;
+use kafka_node_core::model::Objection;
 use kafka_node_core::model::controllers::QuorumSeen;
 use kafka_node_core::model::settings::{Alteration, Resource};
 use kafka_node_core::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult};
@@ -41,7 +42,7 @@ pub type Counts = BTreeMap<&'static str, u64>;
 /// The code under test, in which a test can replace a part by a flawed one.
 #[derive(Clone, Copy)]
 pub struct Decisions {
-    pub plan: fn(&Config, &planning::Request, &Known) -> Result<Planned, Vec<String>>,
+    pub plan: fn(&Config, &planning::Request, &Known) -> Result<Planned, Vec<Objection>>,
     pub next_request: fn(&QuorumSeen, i32, bool) -> Request,
     pub decide: fn(&Observed, &Values, &Goal, u64, Mode, &Moving) -> Decision,
     pub tasks: TasksOfDuty,
@@ -409,7 +410,11 @@ impl World {
         let (machine, servers) = (&self.machines[node], &self.cluster.nodes[node]);
         let is_removed = servers.directories.contains(&SECOND) && !self.files.has_second_directory;
         let is_outdated = machine.last_ready.is_some_and(|value| value != self.files.value);
-        let restart = (is_outdated || is_removed).then(|| Restart { role: Role::Kafka, reasons: Vec::new() });
+        let restart = (is_outdated || is_removed).then(|| Restart {
+            role: Role::Kafka,
+            reasons: Vec::new(),
+            keys: Some(Vec::new()),
+        });
         let (kafka, controller) = (!servers.directories.is_empty(), servers.has_controller);
         let ids = [(kafka, Role::Kafka, broker_id(node).0), (controller, Role::Controller, controller_id(node))];
         let problem = match self.files.value {
@@ -456,13 +461,17 @@ impl World {
         let refusal = (self.decisions.refusal_of_step)(&self.doc, roll, &self.config.fingerprint);
         let has_started = self.machines[node].last_ready == Some(self.machines[node].loaded.value);
         let result = match roll.task_of(&name(node), "boot", "life") {
-            RollTask::Begin { .. } if is_safe => refusal.map_or(StepResult::Began, StepResult::Failed),
+            RollTask::Begin { .. } if is_safe => refusal.map_or(StepResult::Began, StepResult::Outdated),
             RollTask::Finish { .. } if has_started => StepResult::Done,
             RollTask::Finish { .. } => StepResult::Failed("the broker runs with its former settings".to_owned()),
             _ => return Ok(()),
         };
         self.roll = Some(roll.record(&name(node), &roll.id, &result, "boot", "life", "").expect("its turn"));
-        let event = if matches!(result, StepResult::Failed(_)) { "failed step" } else { "step of a roll" };
+        let event = if matches!(result, StepResult::Failed(_) | StepResult::Outdated(_)) {
+            "failed step"
+        } else {
+            "step of a roll"
+        };
         self.note(event, |_| format!("{}: {result:?}", name(node)));
         if result == StepResult::Began {
             let would_be_refused = self.files.value == Value::Refused || self.files.are_wrong_for(node);

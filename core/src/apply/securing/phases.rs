@@ -34,7 +34,7 @@ pub struct LastReady {
 /// machine that replaces another one is not told again what its predecessor has stored. Without a look at the change it
 /// would keep its old ports after all others have closed theirs, or use the secured ports while those are being closed.
 pub fn of_new_machine(by_ports: SecurityPhase, read: impl FnOnce() -> Option<ApplyDoc>) -> SecurityPhase {
-    // No document opens a port. A new cluster has no broker that could respond, so its nodes must not wait for one.
+    // No document reopens closed ports. A new cluster has no broker that could respond, so its nodes must not wait for one.
     if by_ports == Closed {
         return Closed;
     }

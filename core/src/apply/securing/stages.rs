@@ -11,7 +11,8 @@ use crate::apply::stage::Stage;
 use crate::cluster::documents::workflow::Workflow;
 use crate::config::Config;
 use crate::config::security::SecurityPhase::{self, Closed, Offered, Open, Used};
-use crate::model::Role;
+use crate::model::ObjectionCode::{PhasesDiffer, SecuredAlready};
+use crate::model::{Objection, Role};
 
 const PROTECT_ZNODES: Stage = Stage::Znodes { protects: true };
 
@@ -19,7 +20,7 @@ const PROTECT_ZNODES: Stage = Stage::Znodes { protects: true };
 ///
 /// They follow from the phases that the nodes report, not from the last change. So an edit may interrupt a change
 /// anywhere. They come after all other stages, because the change pauses among them, perhaps for weeks.
-pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Result<(), String> {
+pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Result<(), Objection> {
     let Some(spread) = Spread::of(config, known) else { return Ok(()) };
     let last = known.doc.change.as_ref().map(|change| &change.flow);
     refuse_to_open(config, &spread)?;
@@ -80,22 +81,21 @@ impl<'a> Spread<'a> {
 }
 
 /// The key may be missing only because a drop-in was lost, and that must not publish the data.
-fn refuse_to_open(config: &Config, spread: &Spread<'_>) -> Result<(), String> {
+fn refuse_to_open(config: &Config, spread: &Spread<'_>) -> Result<(), Objection> {
     let is_closed = match spread.highest {
         Open | Offered | Used => false,
         Closed => true,
     };
     if is_closed && !config.security.enabled {
-        return Err(
-            "the cluster is secured, and apply does not open it again: set [security] enabled = true".to_owned()
-        );
+        return Err(SecuredAlready
+            .because("the cluster is secured, and apply does not open it again: set [security] enabled = true"));
     }
     Ok(())
 }
 
 /// Refuses phases that no change leaves behind. A node got there in another way, so only the operator knows which side
 /// is right.
-fn refuse_distant_phases(spread: &Spread<'_>, last: Option<&Workflow<Stage>>) -> Result<(), String> {
+fn refuse_distant_phases(spread: &Spread<'_>, last: Option<&Workflow<Stage>>) -> Result<(), Objection> {
     let Spread { lowest, behind, highest, ahead } = spread;
     let can_continue = match (lowest, highest) {
         (Open, Open) | (Offered, Offered) | (Used, Used) | (Closed, Closed) => true,
@@ -111,10 +111,10 @@ fn refuse_distant_phases(spread: &Spread<'_>, last: Option<&Workflow<Stage>>) ->
     if can_continue {
         return Ok(());
     }
-    Err(format!(
+    Err(PhasesDiffer.because(format!(
         "{ahead} is in the phase \"{highest}\" of securing, but {behind} in \"{lowest}\": on the node that differs from \
          the others, write their phase into the file security in state_dir, and restart kafka-node"
-    ))
+    )))
 }
 
 /// Removes the rolling restarts that only apply settings. While the phases differ, the route restarts all JVMs anyway.

@@ -13,18 +13,20 @@ pub const MAX_SIZE: usize = 512 * 1024;
 const VERSION: u64 = 1;
 /// The maximum length of a text in bytes; longer texts are truncated. A host name has at most 253.
 const MAX_TEXT: usize = 500;
-/// The end of the error for a document with a later format version.
-const LATER_RELEASE: &str = "install the same kafka-node release on all nodes";
 
 /// The reason why a document cannot be parsed. Only an operator may replace such a document (`repair`).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0}")]
-pub struct ParseError(pub String);
+pub enum ParseError {
+    #[error("{0}")]
+    Damaged(String),
+    /// The document has a later format version, so it is not damaged.
+    #[error("{0}; install the same kafka-node release on all nodes")]
+    LaterRelease(String),
+}
 
 impl ParseError {
-    /// Whether the document has a later format version. Then it is not damaged.
     pub fn is_of_later_release(&self) -> bool {
-        self.0.ends_with(LATER_RELEASE)
+        matches!(self, ParseError::LaterRelease(_))
     }
 }
 
@@ -59,10 +61,10 @@ pub(crate) fn parse_up_to<T: DeserializeOwned>(latest: u64, bytes: &[u8], what: 
     let value = object(bytes, what, MAX_TEXT)?;
     match value.get("v").and_then(Value::as_u64) {
         Some(known) if (VERSION..=latest).contains(&known) => deserialize(value, what),
-        Some(other) if other > latest => Err(ParseError(format!(
-            "{what} has format version {other}, but this kafka-node supports only version {latest}; {LATER_RELEASE}"
+        Some(other) if other > latest => Err(ParseError::LaterRelease(format!(
+            "{what} has format version {other}, but this kafka-node supports only version {latest}"
         ))),
-        Some(_) | None => Err(ParseError(format!("{what} has no format version"))),
+        Some(_) | None => Err(ParseError::Damaged(format!("{what} has no format version"))),
     }
 }
 
@@ -73,27 +75,27 @@ pub(crate) fn parse_plain<T: DeserializeOwned>(bytes: &[u8], what: &str, longest
 
 fn object(bytes: &[u8], what: &str, longest: usize) -> Result<Value, ParseError> {
     if bytes.len() > MAX_SIZE {
-        return Err(ParseError(format!("{what} is larger than {} KiB", MAX_SIZE / 1024)));
+        return Err(ParseError::Damaged(format!("{what} is larger than {} KiB", MAX_SIZE / 1024)));
     }
     let mut value: Value =
-        serde_json::from_slice(bytes).map_err(|error| ParseError(format!("{what} is not JSON: {error}")))?;
+        serde_json::from_slice(bytes).map_err(|error| ParseError::Damaged(format!("{what} is not JSON: {error}")))?;
     clean(&mut value, longest);
-    if value.is_object() { Ok(value) } else { Err(ParseError(format!("{what} is not a JSON object"))) }
+    if value.is_object() { Ok(value) } else { Err(ParseError::Damaged(format!("{what} is not a JSON object"))) }
 }
 
 fn deserialize<T: DeserializeOwned>(value: Value, what: &str) -> Result<T, ParseError> {
-    serde_json::from_value(value).map_err(|error| ParseError(format!("{what} has an invalid field: {error}")))
+    serde_json::from_value(value).map_err(|error| ParseError::Damaged(format!("{what} has an invalid field: {error}")))
 }
 
 pub(crate) fn check_name(name: &str, key: &str, what: &str) -> Result<(), ParseError> {
-    if name.is_empty() { Err(ParseError(format!("{what} has no `{key}`"))) } else { Ok(()) }
+    if name.is_empty() { Err(ParseError::Damaged(format!("{what} has no `{key}`"))) } else { Ok(()) }
 }
 
 pub(crate) fn check_length<T>(list: &[T], key: &str, most: usize, what: &str) -> Result<(), ParseError> {
     if list.len() <= most {
         Ok(())
     } else {
-        Err(ParseError(format!("{what} has {} `{key}`, but at most {most} are allowed", list.len())))
+        Err(ParseError::Damaged(format!("{what} has {} `{key}`, but at most {most} are allowed", list.len())))
     }
 }
 
@@ -137,10 +139,10 @@ mod tests {
             (b"{}", "the lock has no format version"),
             (b"[1]", "the lock is not a JSON object"),
         ] {
-            assert_eq!(read(bytes), Err(ParseError(why.to_owned())));
+            assert_eq!(read(bytes).map_err(|error| error.to_string()), Err(why.to_owned()));
         }
-        assert!(read(b"{\"v\":1").is_err_and(|why| why.0.starts_with("the lock is not JSON: ")));
-        assert!(read(&vec![b' '; MAX_SIZE + 1]).is_err_and(|why| why.0.contains("larger than")));
+        assert!(read(b"{\"v\":1").is_err_and(|why| why.to_string().starts_with("the lock is not JSON: ")));
+        assert!(read(&vec![b' '; MAX_SIZE + 1]).is_err_and(|why| why.to_string().contains("larger than")));
         let deep = "[".repeat(100_000);
         assert!(read(deep.as_bytes()).is_err());
     }

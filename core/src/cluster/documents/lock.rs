@@ -59,7 +59,7 @@ impl LockDoc {
         }
         let LockDoc { slots, holders: listed } = json::parse(bytes, WHAT)?;
         if !(1..=MAX_HOLDERS).contains(&slots) {
-            return Err(ParseError(format!(
+            return Err(ParseError::Damaged(format!(
                 "`slots` in {WHAT} (how many nodes may hold it at the same time) is not a number from 1 to {MAX_HOLDERS}; kafka-node never changes this field, so correct it with the tool that changed it"
             )));
         }
@@ -215,7 +215,7 @@ mod tests {
         let why = LockDoc::parse(format!("{{\"v\":1,\"holders\":[{many}]}}").as_bytes());
         assert_eq!(
             why,
-            Err(ParseError("the maintenance lock has 65 `holders`, but at most 64 are allowed".to_owned()))
+            Err(ParseError::Damaged("the maintenance lock has 65 `holders`, but at most 64 are allowed".to_owned()))
         );
     }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::model::{NodeName, Release, Role, RollTask, RollVerb, Span, StepResult, since_1970};
+use crate::model::{ObjectionCode, released_texts};
 
 use super::json::{self, ParseError, check_length, check_name};
 
@@ -23,6 +24,9 @@ pub struct RollDoc {
     /// The person who started the roll, and on which machine.
     pub by: String,
     pub because: String,
+    /// Whether it is a stage of `kafka-node apply`. kafka-node 0.4.0 drops this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_of_apply: Option<bool>,
     /// The start time, as RFC 3339 in UTC by the clock of the machine where the roll was started. Only shown to people.
     pub since: String,
     pub state: RollState,
@@ -49,9 +53,27 @@ pub enum RollState {
         node: String,
         #[serde(rename = "words")]
         reason: String,
+        /// An [`ObjectionCode`]. kafka-node 0.4.0 drops this field.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        code: Option<String>,
     },
     #[error("done")]
     Done,
+}
+
+impl RollState {
+    pub fn stopped(node: &NodeName, code: ObjectionCode, reason: &str) -> RollState {
+        RollState::Stopped { node: node.to_string(), reason: reason.to_owned(), code: Some(code.as_str().to_owned()) }
+    }
+
+    /// Whether the work has stopped because its plan no longer fits.
+    pub fn is_outdated(&self) -> bool {
+        match self {
+            RollState::Stopped { code: Some(code), .. } => code == ObjectionCode::PlanOutdated.as_str(),
+            RollState::Stopped { code: None, reason, .. } => released_texts::says_outdated(reason),
+            RollState::Running | RollState::Paused { .. } | RollState::Aborted { .. } | RollState::Done => false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,7 +131,7 @@ impl RollDoc {
         for (index, Step { node, .. }) in doc.steps.iter().enumerate() {
             check_name(node, "node", "a step of the rolling restart")?;
             if doc.steps.iter().take(index).any(|earlier| earlier.node == *node) {
-                return Err(ParseError(format!("{WHAT} contains {node} twice")));
+                return Err(ParseError::Damaged(format!("{WHAT} contains {node} twice")));
             }
         }
         Ok(doc)
@@ -139,6 +161,7 @@ impl RollDoc {
             verb,
             by: by.to_owned(),
             because: because.to_owned(),
+            is_of_apply: Some(false),
             since: since.to_owned(),
             state,
             steps,
@@ -224,7 +247,8 @@ impl RollDoc {
             (StepResult::Began, StepState::Began { boot: b, life: l, .. }) if *b == boot && *l == life => {
                 return Ok(self.clone());
             }
-            (StepResult::Done, StepState::Done { .. }) | (StepResult::Failed(_), StepState::Failed { .. }) => {
+            (StepResult::Done, StepState::Done { .. })
+            | (StepResult::Failed(_) | StepResult::Outdated(_), StepState::Failed { .. }) => {
                 return Ok(self.clone());
             }
             (StepResult::Began, StepState::Waiting) => {
@@ -237,15 +261,17 @@ impl RollDoc {
                 StepState::Began { boot, life, at, tries: tries.saturating_add(1) }
             }
             (StepResult::Done, StepState::Began { at: began, .. }) => StepState::Done { at, began: began.clone() },
-            (StepResult::Failed(reason), StepState::Began { .. }) => StepState::Failed { reason: reason.clone(), at },
-            (StepResult::Failed(reason), StepState::Waiting) => {
+            (StepResult::Failed(reason) | StepResult::Outdated(reason), StepState::Began { .. }) => {
+                StepState::Failed { reason: reason.clone(), at }
+            }
+            (StepResult::Failed(reason) | StepResult::Outdated(reason), StepState::Waiting) => {
                 self.may_begin(index)?;
                 StepState::Failed { reason: reason.clone(), at }
             }
             (StepResult::Done, StepState::Waiting) => {
                 return Err(format!("{node} has not started its step of the rolling restart"));
             }
-            (StepResult::Began | StepResult::Failed(_), StepState::Done { .. }) => {
+            (StepResult::Began | StepResult::Failed(_) | StepResult::Outdated(_), StepState::Done { .. }) => {
                 return Err(format!("{node} has already completed its step of the rolling restart"));
             }
             (StepResult::Began | StepResult::Done, StepState::Failed { .. }) => {
@@ -258,9 +284,12 @@ impl RollDoc {
         }
         match result {
             StepResult::Failed(reason) if !doc.is_over() => {
-                doc.state = RollState::Stopped { node: node.as_str().to_owned(), reason: reason.clone() };
+                doc.state = RollState::stopped(node, ObjectionCode::StepFailed, reason);
             }
-            StepResult::Began | StepResult::Done | StepResult::Failed(_) => doc.finish(),
+            StepResult::Outdated(reason) if !doc.is_over() => {
+                doc.state = RollState::stopped(node, ObjectionCode::PlanOutdated, reason);
+            }
+            StepResult::Began | StepResult::Done | StepResult::Failed(_) | StepResult::Outdated(_) => doc.finish(),
         }
         Ok(doc)
     }
@@ -377,7 +406,7 @@ impl RollDoc {
                 Err("this node must wait until the earlier nodes are done; see kafka-node roll status".to_owned())
             }
             RollState::Paused { by } => Err(format!("the rolling restart was paused by {by}")),
-            RollState::Stopped { node, reason } => Err(format!("the rolling restart stopped at {node}: {reason}")),
+            RollState::Stopped { node, reason, .. } => Err(format!("the rolling restart stopped at {node}: {reason}")),
             RollState::Aborted { by } => Err(format!("the rolling restart was aborted by {by}")),
             RollState::Done => Err("the rolling restart is already done".to_owned()),
         }
@@ -531,7 +560,7 @@ mod tests {
     fn it_stops_at_the_first_node_that_fails() {
         let stopped = record(&record(&plan(3), 1, StepResult::Began), 1, failed());
         let reason = "no quorum".to_owned();
-        assert_eq!(stopped.state, RollState::Stopped { node: "kafkanode1".to_owned(), reason });
+        assert_eq!(stopped.state, RollState::stopped(&node(1), ObjectionCode::StepFailed, &reason));
         assert_eq!(tasks(&stopped), ["rest"; 3]);
         assert_eq!(refused(&stopped, 2, StepResult::Began), "the rolling restart stopped at kafkanode1: no quorum");
         assert_eq!(
@@ -610,7 +639,10 @@ mod tests {
         let many: Vec<NodeName> = (0..256).map(node).collect();
         let many = RollDoc::plan("r1", RollVerb::Reload, "root", "", AT, many);
         let why = RollDoc::parse(many.render().as_bytes());
-        assert_eq!(why, Err(ParseError("the rolling restart has 256 `steps`, but at most 255 are allowed".to_owned())));
+        assert_eq!(
+            why,
+            Err(ParseError::Damaged("the rolling restart has 256 `steps`, but at most 255 are allowed".to_owned()))
+        );
     }
 
     #[test]

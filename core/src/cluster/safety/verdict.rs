@@ -205,10 +205,10 @@ pub fn outcome_from_json(bytes: &[u8]) -> Result<SafetyOutcome, ParseError> {
     let VerdictJson { allowed, denials, remarks, .. } = json::parse_plain(bytes, VERDICT, LONGEST_SENTENCE)?;
     match (allowed, denials.is_empty()) {
         (true, true) => Ok(SafetyOutcome::Allowed(remarks)),
-        (true, false) => Err(ParseError(format!(
+        (true, false) => Err(ParseError::Damaged(format!(
             "{VERDICT} both allows and denies the stop: this is a bug in kafka-node, please report it; kafka-node stop --now stops this node without the check"
         ))),
-        (false, true) => Err(ParseError(format!("{VERDICT} denies the stop without a reason"))),
+        (false, true) => Err(ParseError::Damaged(format!("{VERDICT} denies the stop without a reason"))),
         (false, false) => Ok(SafetyOutcome::Denied(denials)),
     }
 }

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::membership::placement::{Goal, Partition, plan};
-use crate::model::BrokerId;
+use crate::model::ObjectionCode::{MoveHindered, ThrottleRefused, ThrottleShared};
 use crate::model::settings::{Alteration, Resource};
+use crate::model::{BrokerId, Objection};
 
 use super::batch::Phase;
 use super::hindrance::Cause;
@@ -30,7 +31,7 @@ pub struct Facts {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Feasibility {
-    pub refusals: Vec<String>,
+    pub refusals: Vec<Objection>,
     pub notes: Vec<String>,
 }
 
@@ -57,18 +58,19 @@ pub fn judge(facts: &Facts, goal: &Goal, throttle: u64, last: &Moving) -> Feasib
     }
     let transfers = transfers(&observed, goal);
     let refused = facts.refused.first();
-    found.refusals.extend(
-        refused.map(|it| format!("Kafka refuses to set a throttle: {it}; kafka-node needs AlterConfigs for that")),
-    );
+    found.refusals.extend(refused.map(|it| {
+        ThrottleRefused
+            .because(format!("Kafka refuses to set a throttle: {it}; kafka-node needs AlterConfigs for that"))
+    }));
     let slowed = slowed_topics(&transfers, &observed, &values, throttle);
     found.refusals.extend((!slowed.is_empty()).then(|| {
-        format!(
+        ThrottleShared.because(format!(
             "the throttle would also limit the replicas that these topics list as throttled: {}; for each, run \
              kafka-configs.sh --alter --topic NAME --delete-config {},{}",
             named(slowed),
             Key::Leaders.name(),
             Key::Followers.name()
-        )
+        ))
     }));
 
     let mut hindered = BTreeMap::new();
@@ -82,7 +84,12 @@ pub fn judge(facts: &Facts, goal: &Goal, throttle: u64, last: &Moving) -> Feasib
     });
     for (first, count) in hindered.into_values() {
         let refuses = matches!(first.cause, Cause::Cordoned | Cause::Offline(_)) && !drains_dead;
-        if refuses { &mut found.refusals } else { &mut found.notes }.push(format!("{first} (such moves: {count})"));
+        let text = format!("{first} (such moves: {count})");
+        if refuses {
+            found.refusals.push(MoveHindered.because(text));
+        } else {
+            found.notes.push(text);
+        }
     }
 
     // `TopicDeletionManager` waits for every replica, and the controller reassigns no partition of such a topic.

@@ -7,9 +7,6 @@ use crate::model::BrokerId;
 
 use super::{Observed, PartitionId, Transfer};
 
-/// The end of the only wait during which replicas may be copied.
-pub(super) const BEHIND: &str = "it does not catch up; raise the throttle, or read the log of that broker";
-
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the move of {}-{} waits for its replica on broker {broker}: {cause}", .of.0, .of.1)]
 pub(super) struct Hindrance {
@@ -34,7 +31,7 @@ pub(super) enum Cause {
     Cordoned,
     #[error("it is not in sync")]
     OutOfSync,
-    #[error("{BEHIND}")]
+    #[error("it does not catch up; raise the throttle, or read the log of that broker")]
     Behind,
     #[error("it is being copied")]
     Copying,

@@ -24,7 +24,7 @@ pub use progress::Meter;
 pub use round_timing::{RoundTiming, Scope};
 pub use stalls::Stalls;
 pub use state::{Memory, Moving, Observed};
-pub use throttles::{Key, Saved, Values};
+pub use throttles::{DEFAULT_THROTTLE, Key, Saved, Values};
 
 pub use crate::model::PartitionId;
 pub use crate::workflow::Round;

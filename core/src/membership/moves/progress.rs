@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::model::{MIB, Moment};
 
-use super::hindrance::BEHIND;
 use super::{Decision, Effect, Moving, Round, Transfer};
 
 /// Kafka measures a throttle over 11 s and copies in bursts, so a shorter time proves nothing.
@@ -33,7 +32,11 @@ impl Meter {
 
     /// Completes the progress in `moving` after a round.
     pub fn measure(&mut self, now: Moment, throttle: u64, round: &Round, moving: &mut Moving) {
-        let copies = *round == Round::Continues || matches!(round, Round::Waits(reason) if reason.ends_with(BEHIND));
+        let copies = match round {
+            Round::Continues => true,
+            Round::Waits(_) => moving.memory.waits_for_copy,
+            Round::Done | Round::Outdated(_) => false,
+        };
         if throttle != self.throttle || !copies {
             *self = Meter { throttle, ..Meter::default() };
         }

@@ -37,6 +37,8 @@ pub struct Memory {
     pub(crate) has_old_worker: bool,
     /// The moves are those of a change that was replaced, so no operator has ordered their abort.
     pub is_inherited: bool,
+    /// The last round has waited for a replica that is behind. That is the only wait during which replicas are copied.
+    pub waits_for_copy: bool,
     /// The moves that join the batch once the settings of their topics have been read. They count as `later`.
     pub(super) chosen: Vec<Transfer>,
     /// The last reassignments that have left the batch.

@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::membership::placement::Goal;
-use crate::model::BrokerId;
 use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::settings::{Alteration, Resource, Settings};
+use crate::model::{BrokerId, MIB};
 
 use super::batch::Phase;
 use super::{Observed, Transfer};
 
+/// In bytes a second, for each broker, unless the operator gives `--throttle`.
+pub const DEFAULT_THROTTLE: u64 = 50 * MIB;
 /// A shared document truncates texts at 500 bytes, and a character has up to 4.
 const PIECE: usize = 125;
 /// In a list: all replicas, or all directories.

@@ -14,6 +14,7 @@ use crate::cluster::documents::json::{self, ParseError, check_length, check_name
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
 use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::model::ObjectionCode;
 use crate::model::documents::UPGRADE;
 use crate::model::{
     Migration, MigrationPhase, NodeName, Release, RollVerb, Span, UpgradeSeen, Version, WorkKind, WorkTask,
@@ -147,7 +148,8 @@ impl Procedure for UpgradeDoc {
 
 impl LongWork for UpgradeDoc {
     const COMMAND: &str = "upgrade";
-    const IN_PROGRESS: &str = "an upgrade of Kafka is not finished: see kafka-node upgrade status";
+    const IN_PROGRESS: (ObjectionCode, &str) =
+        (ObjectionCode::UpgradeInProgress, "an upgrade of Kafka is not finished: see kafka-node upgrade status");
     type Stage = Stage;
     type Answer = CheckAnswer;
 
@@ -386,6 +388,11 @@ impl Upgrade {
                 None => task(WorkKind::Begin, self.soak_before(self.done)),
             },
         }
+    }
+
+    /// The stages that cannot be undone.
+    pub fn irreversible(&self) -> impl Iterator<Item = &Stage> {
+        self.stages.iter().enumerate().filter(|(index, _)| self.is_raise(*index)).map(|(_, stage)| stage)
     }
 
     /// Whether this stage raises the protocol or the features: Kafka supports no way back from that.

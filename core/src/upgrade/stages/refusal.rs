@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use crate::model::{Objection, ObjectionCode};
 use crate::workflow::CommandError;
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -14,8 +15,8 @@ pub enum Refusal {
     #[error("cannot upgrade to Kafka {to}: {reason}")]
     Unsuitable { to: String, reason: String },
     /// What nodes or the cluster have to fix first.
-    #[error("cannot change to Kafka {to}:\n  {}", obstacles.join("\n  "))]
-    Obstacles { to: String, obstacles: Vec<String> },
+    #[error("{}", listing(to, obstacles))]
+    Obstacles { to: String, obstacles: Vec<Objection> },
     #[error(
         "an upgrade to Kafka {to} is in progress\n  help: to see its progress: kafka-node upgrade status; to end it: kafka-node upgrade abort"
     )]
@@ -23,7 +24,7 @@ pub enum Refusal {
     #[error("no upgrade is in progress")]
     NotInProgress,
     #[error(
-        "nothing was changed: the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds\n  \
+        "the return to ZooKeeper cannot be interrupted while it stops the KRaft controllers, which takes some seconds\n  \
          help: try again when this step is done"
     )]
     StoppingControllers,
@@ -51,11 +52,34 @@ pub enum Refusal {
     Replaced,
 }
 
+impl From<Refusal> for Objection {
+    fn from(refusal: Refusal) -> Objection {
+        let code = match refusal {
+            Refusal::NoEarlierRelease => ObjectionCode::NoEarlierRelease,
+            Refusal::Unsuitable { .. } | Refusal::Obstacles { .. } => ObjectionCode::ReleaseUnsuitable,
+            Refusal::InProgress { .. } => ObjectionCode::UpgradeInProgress,
+            Refusal::NotInProgress => ObjectionCode::NothingInProgress,
+            Refusal::StoppingControllers => ObjectionCode::ControllersStopping,
+            Refusal::Roll(_) => ObjectionCode::OrderImpossible,
+            Refusal::Migrating => ObjectionCode::Migrating,
+            Refusal::NoWayBack => ObjectionCode::NoWayBack,
+            Refusal::LostPhase { .. } => ObjectionCode::PhaseLost,
+            Refusal::Overtaken | Refusal::Replaced => ObjectionCode::OtherCommand,
+        };
+        code.because(refusal.to_string())
+    }
+}
+
 impl From<Refusal> for CommandError {
     fn from(refusal: Refusal) -> CommandError {
-        match refusal {
-            Refusal::StoppingControllers => CommandError::TryLater(refusal.to_string()),
-            _ => CommandError::Failed(refusal.to_string()),
+        match &refusal {
+            Refusal::Obstacles { to, obstacles } => listing(to, obstacles),
+            Refusal::StoppingControllers => CommandError::TryLater(refusal.into()),
+            _ => Objection::from(refusal).into(),
         }
     }
+}
+
+fn listing(to: &str, obstacles: &[Objection]) -> CommandError {
+    CommandError::listing(&format!("cannot change to Kafka {to}"), obstacles.to_vec())
 }

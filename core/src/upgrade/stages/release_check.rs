@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Release;
+use crate::model::{Objection, ObjectionCode, Release, released_texts};
 use crate::workflow::setup::NodeSetup;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,8 +31,11 @@ pub struct CheckAnswer {
     /// format.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ran_kafka_4: bool,
-    /// Why the node cannot run the release; empty if it can.
+    /// Why the node cannot run the release, as lines for an operator; empty if it can.
     pub problems: Vec<String>,
+    /// The code of each problem. kafka-node 0.4.0 drops them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<String>,
     /// What the operator should know.
     pub remarks: Vec<String>,
     /// Number and size of the release's jars. They are the same on every node, unless a copy is incomplete.
@@ -56,6 +59,19 @@ pub struct QuorumAccess {
 }
 
 impl CheckAnswer {
+    pub fn add_problem(&mut self, problem: Objection) {
+        self.problems.push(problem.to_string());
+        self.codes.push(problem.code);
+    }
+
+    fn objections(&self) -> Vec<Objection> {
+        let mut objections = Objection::of_answer(&self.node, &self.problems, &self.codes);
+        for objection in objections.iter_mut().filter(|objection| setup_helps(objection)) {
+            objection.text += &self.setup.why_not_automatic();
+        }
+        objections
+    }
+
     /// The answer for an operator, without the problems. `kafka` is the version in the question.
     pub fn text(&self, kafka: &str) -> String {
         let able = match self.problems.is_empty() {
@@ -68,23 +84,26 @@ impl CheckAnswer {
     }
 }
 
+/// Whether `kafka-node setup` can remove the problem, so that an operator wonders why the node has not done that.
+fn setup_helps(problem: &Objection) -> bool {
+    const FINDINGS: [&str; 4] = ["kafka-home", "directory-missing", "directory-denied", "directory-foreign"];
+    if problem.is(ObjectionCode::NodeRefuses) {
+        return released_texts::says_setup_helps(&problem.text);
+    }
+    problem.is(ObjectionCode::ControllerPortClosed) || FINDINGS.contains(&problem.code.as_str())
+}
+
 /// Why the nodes cannot run the release.
-pub fn obstacles(answers: &[CheckAnswer]) -> Vec<String> {
-    let problems = answers.iter().flat_map(|CheckAnswer { node, problems, setup, .. }| {
-        problems.iter().map(move |problem| match problem.contains("kafka-node setup") {
-            true => format!("{node}: {problem}{}", setup.why_not_automatic()),
-            false => format!("{node}: {problem}"),
-        })
-    });
-    let mut obstacles: Vec<String> = problems.collect();
+pub fn obstacles(answers: &[CheckAnswer]) -> Vec<Objection> {
+    let mut obstacles: Vec<Objection> = answers.iter().flat_map(CheckAnswer::objections).collect();
     let unpacked: Vec<&CheckAnswer> = answers.iter().filter(|answer| !answer.files.is_empty()).collect();
     if unpacked.windows(2).any(|pair| pair[0].files != pair[1].files) {
         let files = unpacked.iter().map(|answer| format!("{} has {}", answer.node, answer.files));
-        obstacles.push(format!(
+        obstacles.push(ObjectionCode::JarsDiffer.because(format!(
             "the jars of this Kafka version differ between the nodes ({}); \
              on the node with the incomplete copy, move the directory of this version away, and run as root: kafka-node setup --kafka VERSION",
             files.collect::<Vec<_>>().join(", ")
-        ));
+        )));
     }
     obstacles
 }

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::documents::roll::RollDoc;
-use crate::model::{MigrationPhase, Release, Version};
+use crate::model::ObjectionCode::{FeaturesTooNew, MetadataTooOld, MigrationUnsupported, StoredSetting};
+use crate::model::{MigrationPhase, Objection, Release, Version};
 use crate::plan::features::{UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits, too_old_for};
 use crate::upgrade::kraft::secured;
 use crate::upgrade::settings::judge;
@@ -132,7 +133,7 @@ impl Known {
     /// The notes about the stored settings for an upgrade to Kafka 4, unless they block it.
     fn judge_settings(&self, to: &str) -> Result<Vec<String>, Unplanned> {
         let stored = self.settings.as_ref().ok_or(Unplanned::Needs(Need::Settings))?;
-        refuse(to, judge::obstacles(stored, to))?;
+        refuse(to, judge::obstacles(stored, to).into_iter().map(|text| StoredSetting.because(text)).collect())?;
         Ok(judge::notes(stored, to))
     }
 
@@ -209,16 +210,16 @@ fn change_of_release(
     let is_downgrade = runs.iter().any(|runs| Version::of(&runs.kafka) > Version::of(to));
     let (mut obstacles, newer) = (obstacles(answers), newer_than(features, to));
     if is_downgrade && !newer.is_empty() {
-        obstacles.push(format!(
+        obstacles.push(FeaturesTooNew.because(format!(
             "the cluster uses features that Kafka {to} does not support, and Kafka cannot lower feature levels: {}; stay on a release that supports them",
             newer.join(", ")
-        ));
+        )));
     }
     if let Some((level, runs)) = too_old_for(features, to).zip(runs.first()) {
-        obstacles.push(format!(
+        obstacles.push(MetadataTooOld.because(format!(
             "the cluster has metadata.version {level}, which is too old for Kafka {to}; raise it first: kafka-node upgrade --to {}",
             runs.kafka
-        ));
+        )));
     }
     refuse(to, obstacles)?;
     // The way back raises nothing, even if no node has left the old release yet.
@@ -248,7 +249,10 @@ fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unpl
     known.require_setup(bridge, &need_bridge)?;
     refuse(bridge, obstacles(&need_bridge))?;
     refuse(to, obstacles(at_the_end))?;
-    refuse(to, secured::disagreements(at_the_end))?;
+    refuse(
+        to,
+        secured::disagreements(at_the_end).into_iter().map(|text| MigrationUnsupported.because(text)).collect(),
+    )?;
     let notes = known.judge_settings(to)?;
     let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
     let upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds).with_links(at_the_end);
@@ -284,7 +288,7 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Refusal> {
     }
 }
 
-fn refuse(to: &str, obstacles: Vec<String>) -> Result<(), Refusal> {
+fn refuse(to: &str, obstacles: Vec<Objection>) -> Result<(), Refusal> {
     if obstacles.is_empty() { Ok(()) } else { Err(Refusal::Obstacles { to: to.to_owned(), obstacles }) }
 }
 

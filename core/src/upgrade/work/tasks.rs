@@ -4,6 +4,7 @@
 //! Two nodes may work on the same stage at the same time: the shared documents decide which result counts.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::model::ObjectionCode;
 use crate::model::{MigrationPhase, NodeName, Release, Role, WorkKind};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -135,7 +136,7 @@ impl Work {
                     "its broker should run {} by now, but does not; find the cause with kafka-node why on {node}, then continue: kafka-node upgrade resume",
                     own.runs
                 );
-                return Ok(Some(RollState::Stopped { node: node.to_string(), reason }));
+                return Ok(Some(RollState::stopped(node, ObjectionCode::StepFailed, &reason)));
             }
         }
         Ok(None)

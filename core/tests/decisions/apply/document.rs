@@ -8,6 +8,7 @@ use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::{Order, Workflow};
 use kafka_node_core::membership::moves::{Mode, Moving, Transfer};
 use kafka_node_core::membership::placement::Goal;
+use kafka_node_core::model::ObjectionCode;
 use kafka_node_core::model::{BrokerId, NodeName, Role, RollVerb, WorkKind};
 use kafka_node_core::workflow::LongWork;
 
@@ -145,7 +146,7 @@ fn an_aborted_change_has_work_until_nothing_of_its_moves_is_left() {
     assert_eq!(doc(aborted.clone()).seen_by(&node("n1"), None), None);
     assert_eq!(
         doc(aborted.clone()).ordered(RESUME, None, None, "root", ""),
-        Err("no change is in progress".to_owned())
+        Err(ObjectionCode::NothingInProgress.because("no change is in progress"))
     );
     aborted.complete("");
     assert_eq!(aborted.flow.state, Order::Abort.state("root"), "a late worker does not make it done");
@@ -159,7 +160,10 @@ fn a_change_and_its_rolling_restart_follow_each_other() {
     assert_eq!(duty(&change, Some(&roll(Order::Abort.state("root")))), Some(Duty::FollowOperator));
     assert_eq!(duty(&ordered(change.clone(), Order::Pause), Some(&running)), Some(Duty::FollowOperator));
     let resume = |throttle| doc(change.clone()).ordered(RESUME, throttle, Some(&running), "root", "").map(drop);
-    assert_eq!((resume(None), resume(Some(5000))), (Err("the rolling restart is already running".to_owned()), Ok(())));
+    assert_eq!(
+        (resume(None), resume(Some(5000))),
+        (Err(ObjectionCode::OrderImpossible.because("the rolling restart is already running")), Ok(()))
+    );
 }
 
 #[test]

@@ -158,7 +158,7 @@ impl Case {
     #[track_caller]
     fn is_refused(&self, reason: &str) {
         let refusals = plan(&self.config, &self.request, &self.known).unwrap_err();
-        assert!(matches!(&refusals[..], [only] if only.contains(reason)), "{refusals:?}");
+        assert!(matches!(&refusals[..], [only] if only.to_string().contains(reason)), "{refusals:?}");
     }
 }
 
@@ -181,7 +181,7 @@ fn show(stage: &Stage) -> String {
 }
 
 fn restart(role: Role) -> Vec<Restart> {
-    vec![Restart { role, reasons: vec!["-Xmx1g -> -Xmx2g".to_owned()] }]
+    vec![Restart { role, reasons: vec!["-Xmx1g -> -Xmx2g".to_owned()], keys: None }]
 }
 
 fn three_nodes() -> Case {
@@ -441,10 +441,16 @@ fn what_must_be_done_on_a_node_first_is_refused() {
     let refuses = |edit: &dyn Fn(&mut NodeReport), reason| three_nodes().on("n2", edit).is_refused(reason);
     refuses(&|it| it.fingerprint = "other".to_owned(), "the configuration on n2 differs from that on n1");
     refuses(&|it| (it.fingerprint, it.problems) = (String::new(), texts("invalid files")), "n2: invalid files");
-    refuses(&|it| it.needs_setup = texts("/b does not exist"), "n2: run kafka-node setup there first: /b does not");
-    refuses(&|it| it.blocked_by = texts("n3"), "n3: run kafka-node setup there first: its firewall or the network");
+    refuses(
+        &|it| it.needs_setup = texts("/b does not exist"),
+        "n2: setup-needed: run kafka-node setup there first: /b does not",
+    );
+    refuses(
+        &|it| it.blocked_by = texts("n3"),
+        "n3: setup-needed: run kafka-node setup there first: its firewall or the network",
+    );
     let demoted = Case::new(DYNAMIC, &[BOTH, BOTH, CONTROLLER], 3).on("n3", |report| report.runs.push(Role::Kafka));
-    demoted.is_refused("n3: its broker runs, but its role is gone");
+    demoted.is_refused("n3: role-removed: its broker runs, but its role is gone");
 }
 
 #[test]
@@ -484,7 +490,7 @@ fn moves_that_cannot_begin_are_refused() {
     let foreign = Transfer::Replicas { of: ("t".to_owned(), 0), from: vec![BrokerId(1)], to: vec![BrokerId(2)] };
     leaving_broker().with(|known| known.running.push(foreign)).is_refused("partitions are being reassigned");
     leaving_broker().with(|known| known.reports.truncate(3)).is_refused("the broker of n4 runs, but its kafka-node");
-    new_broker().broker_down(4).is_refused("the broker of n4 does not run");
+    new_broker().broker_down(4).is_refused("n4: broker-down: its broker does not run");
     Case::new(DYNAMIC, &[BOTH, BROKER_LEAVES], 1).is_refused("the replication factor is 2");
     assert_eq!(three_nodes().edited().with(unread).stages(), ["reload n1 n2 n3"], "nothing has to move");
 }
@@ -553,7 +559,7 @@ fn a_jvm_restarts_for_other_controllers_only_before_the_last_one_that_it_knows_l
     assert!(!difference(BOOTSTRAP, "n1:9193,n2:9193").can_wait() && !difference("other", "n1:9093").can_wait());
     let cut_off = difference(BOOTSTRAP, "n3:9093");
     assert!(!cut_off.can_wait());
-    let restarts = vec![Restart { role: Role::Kafka, reasons: vec![cut_off.to_string()] }];
+    let restarts = vec![Restart { role: Role::Kafka, reasons: Vec::new(), keys: Some(vec![cut_off.what]) }];
     let case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH_LEAVE, BROKER, BROKER_LEAVES], 3).dead(5);
     assert_eq!(
         case.on("n4", |report| report.restarts = restarts.clone()).stages()[1..],

@@ -11,7 +11,8 @@ use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::Order;
 use kafka_node_core::membership::moves::Mode;
 use kafka_node_core::membership::placement::{Broker, Directory, Goal, Job, Layout};
-use kafka_node_core::model::{BrokerId, NodeName, Role, RollVerb};
+use kafka_node_core::model::{BrokerId, NodeName, ObjectionCode, Role, RollVerb};
+use kafka_node_core::workflow::Round;
 
 use super::document::{change, with_batch};
 
@@ -22,11 +23,12 @@ fn restart(drains: &[&str]) -> Stage {
 
 fn roll(state: RollState) -> RollDoc {
     let roll = RollDoc::plan("c1.1", RollVerb::Restart, "root", "apply, step 1 of 1", "", vec![NodeName::new("n1")]);
-    RollDoc { state, ..roll }
+    RollDoc { state, is_of_apply: Some(true), ..roll }
 }
 
+/// As kafka-node 0.4.0 writes it.
 fn stopped(reason: &str) -> RollState {
-    RollState::Stopped { node: "n1".to_owned(), reason: reason.to_owned() }
+    RollState::Stopped { node: "n1".to_owned(), reason: reason.to_owned(), code: None }
 }
 
 /// What follows `last`: for `--yes` with the same files, for `--retry` with them, and for `--yes` with other files.
@@ -62,7 +64,7 @@ fn a_change_that_has_stopped_for_an_edit_is_planned_again() {
     let refusal = doc.refusal_of_step(&running, "f2").expect("the files differ");
     assert!(doc.refusal_of_step(&RollDoc { id: "c0.1".to_owned(), ..running }, "f1").is_some(), "it was replaced");
     assert_eq!(successions(last.clone(), Some(roll(stopped(&refusal)))), ["plans"; 3]);
-    last.stop(&NodeName::new("n1"), EDITED);
+    last.stop(&NodeName::new("n1"), ObjectionCode::PlanOutdated, "other words");
     assert_eq!(successions(last, None), ["plans"; 3]);
 }
 
@@ -73,7 +75,7 @@ fn a_new_change_first_ends_the_rolling_restart_of_the_one_that_it_replaces() {
     let (old, n1) = (roll(stopped("it does not start")), NodeName::new("n1"));
     assert_eq!(new.duty(&n1, Some(&old)), Some((Duty::FollowOperator, 0)));
     assert_eq!(of_duty(&new, &Duty::FollowOperator, Some(&old), &[]), [Task::OrderRoll]);
-    let of_operator = RollDoc { because: "new kernel".to_owned(), ..old };
+    let of_operator = RollDoc { is_of_apply: Some(false), because: "new kernel".to_owned(), ..old };
     assert!(matches!(new.duty(&n1, Some(&of_operator)), Some((Duty::Own(_), 0))));
 }
 
@@ -94,7 +96,11 @@ fn a_stray_partition_does_not_make_automation_restart_its_broker_again() {
         let brokers = [(BrokerId(1), Broker { is_up: true, directories, ..Broker::default() })].into();
         let reason = kept_directory(&Layout { brokers, ..Layout::default() }, &[(BrokerId(1), "/b".to_owned())]);
         let mut last = change(&[restart(&["/b"])]);
-        last.stop(&NodeName::new("n1"), &reason.expect("it runs").expect("it is kept"));
+        match reason.expect("it runs") {
+            Round::Waits(reason) => last.stop(&NodeName::new("n1"), ObjectionCode::StepFailed, &reason),
+            Round::Outdated(reason) => last.flow.state = stopped(&reason),
+            other => panic!("the directory is kept: {other:?}"),
+        }
         successions(last, None)[0]
     };
     assert_eq!([after(vec![]), after(vec![0])], ["if corrected", "plans"]);

@@ -15,7 +15,7 @@ fn facts(world: &World) -> Facts {
 #[track_caller]
 fn count(world: &World, facts: &Facts, text: &str) -> (usize, usize) {
     let Feasibility { refusals, notes } = judge(facts, &world.goal, world.throttle, &world.moving);
-    assert!(refusals.iter().chain(&notes).all(|it| it.contains(text)), "{refusals:?} {notes:?}");
+    assert!(refusals.iter().map(|it| &it.text).chain(&notes).all(|it| it.contains(text)), "{refusals:?} {notes:?}");
     (refusals.len(), notes.len())
 }
 

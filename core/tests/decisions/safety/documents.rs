@@ -54,7 +54,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
         Just(RollState::Running),
         text().prop_map(|by| RollState::Paused { by }),
         text().prop_map(|by| RollState::Aborted { by }),
-        (text(), text()).prop_map(|(node, reason)| RollState::Stopped { node, reason }),
+        (text(), text()).prop_map(|(node, reason)| RollState::Stopped { node, reason, code: None }),
         Just(RollState::Done),
     ];
     let verb = prop_oneof![Just(RollVerb::Restart), Just(RollVerb::Reboot), Just(RollVerb::Reload)];
@@ -64,7 +64,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
             let steps = numbered
                 .map(|(at, state)| Step { node: format!("n{at}"), state, release: None, services: Vec::new() })
                 .collect();
-            RollDoc { id, verb, by, because, since, state, steps }
+            RollDoc { id, verb, by, because, is_of_apply: None, since, state, steps }
         },
     )
 }

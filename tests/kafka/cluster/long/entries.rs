@@ -117,7 +117,7 @@ fn an_observer_gets_a_vote(bed: &mut Bed) {
 fn a_leaving_broker_needs_its_id(bed: &mut Bed) {
     (1..=4).for_each(|n| drop(bed.until(n, "ready", START, ready)));
     edit(bed, &[(3, SERVER), (4, "roles = ['kafka']\nleaves = true")]);
-    is_refused(bed, "apply --yes", "kafkanode4: its broker has the id 40, but its [[node]] says 4");
+    is_refused(bed, "apply --yes", "kafkanode4: id-wrong: its broker has the id 40, but its [[node]] says 4");
     bed.terminate(4);
     bed.ended(4, STOP);
     is_refused(bed, "apply --yes", "kafkanode4 leaves, but the broker 40 has replicas");

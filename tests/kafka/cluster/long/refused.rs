@@ -55,7 +55,7 @@ fn mistakes_are_refused_before_any_jvm_stops() {
         (&other_data, &ALL[2..3], "zookeeper-data-moved"),
         (no_store, &ALL[..3], "/nowhere/a.p12"),
         // `apply` names the other problems of this node too, unless the other node answers as fast.
-        (swapped, &[APPLY], "kafkanode1: its broker has the id 1, but its [[node]] says 2"),
+        (swapped, &[APPLY], "kafkanode1: id-wrong: its broker has the id 1, but its [[node]] says 2"),
         (swapped, &ALL[1..3], "identity-myid"),
         (swapped, &ALL[3..], "cannot start the rolling restart"),
     ] {

@@ -20,6 +20,7 @@ use kafka_node_core::membership::moves::{Decision, Effect, Mode, Moving, Scope};
 use kafka_node_core::membership::placement::{Broker, Goal, Layout};
 use kafka_node_core::model::controllers::{QuorumSeen, ReplicaSeen};
 use kafka_node_core::model::{DirectoryId, Moment, NodeName, Role};
+use kafka_node_core::model::{Objection, ObjectionCode};
 use kafka_node_core::workflow::setup::SetupPlan;
 use kafka_node_core::workflow::worker::Outcome;
 use kafka_node_core::workflow::{Documents, Round};
@@ -65,7 +66,7 @@ impl Site for Link<World> {
             Action::SameFiles if self.world.borrow().files.config().fingerprint == change.fingerprint => {
                 Ok(Round::Done)
             }
-            Action::SameFiles => Ok(Round::Waits(EDITED.to_owned())),
+            Action::SameFiles => Ok(Round::Outdated(EDITED.to_owned())),
             Action::SameLoaded => {
                 let mut world = self.world.borrow_mut();
                 if world.loaded(node).files.config().fingerprint == change.fingerprint {
@@ -73,7 +74,7 @@ impl Site for Link<World> {
                 } else if world.files.config().fingerprint == change.fingerprint {
                     Ok(world.reload(node, outcome))
                 } else {
-                    Ok(Round::Waits(EDITED.to_owned()))
+                    Ok(Round::Outdated(EDITED.to_owned()))
                 }
             }
             Action::Reload => {
@@ -100,12 +101,17 @@ pub struct Planning {
 }
 
 impl Planner for Planning {
-    async fn plan(&self, request: &Request, reports: Vec<NodeReport>, doc: ApplyDoc) -> Result<Planned, Vec<String>> {
+    async fn plan(
+        &self,
+        request: &Request,
+        reports: Vec<NodeReport>,
+        doc: ApplyDoc,
+    ) -> Result<Planned, Vec<Objection>> {
         let plan = |world: &mut World| {
             let known = world.known(reports, doc);
             Ok((world.decisions.plan)(self.files.config(), request, &known))
         };
-        self.link.request(plan).await.map_err(|error| vec![error])?
+        self.link.request(plan).await.map_err(|error| vec![ObjectionCode::ClusterUnavailable.because(error)])?
     }
 
     fn agrees_to(&self, _: &SetupPlan) -> bool {
@@ -127,7 +133,8 @@ impl World {
         let (loaded, on_disk) = (self.loaded(node), machine.on_disk(self.files));
         let is_outdated = |service: &Service| service.running.is_some_and(|it| it.differ_from(on_disk, service.role));
         let outdated = machine.services.iter().filter(|service| is_outdated(service));
-        let restarts: Vec<Restart> = outdated.map(|it| Restart { role: it.role, reasons: Vec::new() }).collect();
+        let restarts: Vec<Restart> =
+            outdated.map(|it| Restart { role: it.role, reasons: Vec::new(), keys: Some(Vec::new()) }).collect();
         let last_ready = machine.services.iter().filter_map(|service| {
             let (phase, has_gone_back) = (service.last_ready?.phase, service.failed_with.is_some());
             Some(LastReady { phase, is_outdated: is_outdated(service), has_gone_back })
@@ -263,7 +270,7 @@ impl Documents for Link<World> {
     }
 
     async fn pause(&self, span: Duration) {
-        self.sleep(span).await;
+        self.let_pass(span).await;
     }
 
     fn now(&self) -> Moment {

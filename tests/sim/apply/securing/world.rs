@@ -254,8 +254,9 @@ impl World {
             RollTask::Begin { services, .. } if is_safe => {
                 stopped = services;
                 let refusal = self.doc.refusal_of_step(roll, &self.files.config().fingerprint);
-                let refusal = refusal.or_else(|| machine.on_disk(self.files).check_rolling(machine.running()).err());
-                refusal.map_or(StepResult::Began, StepResult::Failed)
+                let unrollable =
+                    || machine.on_disk(self.files).check_rolling(machine.running()).err().map(StepResult::Failed);
+                refusal.map(StepResult::Outdated).or_else(unrollable).unwrap_or(StepResult::Began)
             }
             RollTask::Finish { .. } if machine.is_healthy() => {
                 match machine.services.iter().find(|service| service.next_start(loaded) != loaded) {

@@ -235,7 +235,7 @@ pub fn disk(bed: &Bed<'_>) -> Result<String> {
         bed.node(3).shell("umount /data2")?;
         operator.refused(&["kafkanode3", "/data2, which is not mounted"])?;
         bed.node(3).shell("mount /data2 && systemctl stop kafka-node-setup.socket")?;
-        operator.refused(&["kafkanode3: run kafka-node setup there first", "does not listen"])?;
+        operator.refused(&["kafkanode3: setup-needed: run kafka-node setup there first", "does not listen"])?;
         bed.node(3).shell("systemctl start kafka-node-setup.socket")?;
         bed.on_all_nodes(|node| node.shell("test ! -e /data2/kafka").map(|_| ()))?;
         let said = operator.apply("a disk added")?;

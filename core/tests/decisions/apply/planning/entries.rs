@@ -14,18 +14,18 @@ fn with_broker_40(keys: &str) -> Case {
 #[test]
 fn an_entry_must_have_the_ids_of_its_machine() {
     with_id(with_broker_40(BROKER_LEAVES), "n4", Role::Kafka, 40)
-        .is_refused("n4: its broker has the id 40, but its [[node]] says 4");
-    with_id(three_nodes(), "n2", Role::Controller, 7).is_refused("n2: its controller has the id 7");
+        .is_refused("n4: id-wrong: its broker has the id 40, but its [[node]] says 4");
+    with_id(three_nodes(), "n2", Role::Controller, 7).is_refused("n2: id-wrong: its controller has the id 7");
     with_id(Case::new(ZOOKEEPER, &[BOTH; 3], 3), "n2", Role::ZooKeeper, 3).is_refused("server has the id 3");
     let without_role = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BROKER], 4);
-    with_id(without_role, "n4", Role::Controller, 7).is_refused("n4: its controller has the id 7");
+    with_id(without_role, "n4", Role::Controller, 7).is_refused("n4: id-wrong: its controller has the id 7");
     assert_eq!(with_id(with_id(three_nodes(), "n2", Role::Controller, 1002), "n2", Role::Kafka, 2).stages(), NOTHING);
 }
 
 #[test]
 fn a_dead_node_cannot_leave_with_the_id_of_one_that_stays() {
     let case = leaving_broker().with(|known| known.reports.truncate(3));
-    with_id(case, "n3", Role::Kafka, 4).is_refused("n3: its broker has the id 4, but its [[node]] says 3");
+    with_id(case, "n3", Role::Kafka, 4).is_refused("n3: id-wrong: its broker has the id 4, but its [[node]] says 3");
     let case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, "roles = [\"controller\"]\nleaves = true"], 4);
     case.with(|known| known.reports.truncate(3)).is_refused("the controller 1004 runs, but kafka-node on n4 does not");
 }
@@ -34,10 +34,11 @@ fn a_dead_node_cannot_leave_with_the_id_of_one_that_stays() {
 fn a_report_without_ids_is_judged_by_the_cluster_and_by_its_restarts() {
     let registered =
         |id, address: &str| leaving_broker().with(|it| it.seen.brokers.extend([(BrokerId(id), address.into())]));
-    registered(3, "n4:9092").is_refused("n4: its broker has the id 3, but its [[node]] says 4");
+    registered(3, "n4:9092").is_refused("n4: id-wrong: its broker has the id 3, but its [[node]] says 4");
     assert_eq!(registered(4, "n4:9092").stages()[0], "drain 4");
     with_broker_40(BROKER_LEAVES).is_refused("the broker 40 runs, but no [[node]] has it");
-    let restarts = vec![Restart { role: Role::Controller, reasons: vec!["node.id: 1003 -> 1002".to_owned()] }];
+    let restarts =
+        vec![Restart { role: Role::Controller, reasons: vec!["node.id: 1003 -> 1002".to_owned()], keys: None }];
     three_nodes().on("n2", |report| report.restarts = restarts.clone()).is_refused("its controller has the id 1003");
 }
 

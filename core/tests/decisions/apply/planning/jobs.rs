@@ -67,7 +67,11 @@ fn a_job_that_cannot_be_done_is_refused() {
             case.job(job.clone()).is_refused("the configuration is not applied yet");
         }
         let refusals = |case: Case| plan(&case.config, &case.request, &case.known).unwrap_err();
-        assert!(refusals(three_nodes().broker_down(3).job(job.clone()))[0].contains("the broker of n3 does not run"));
+        assert!(
+            refusals(three_nodes().broker_down(3).job(job.clone()))[0]
+                .to_string()
+                .contains("n3: broker-down: its broker does not run")
+        );
         let mut aborted = change(&[Stage::DynamicQuorum]);
         (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
         three_nodes().with(|known| known.doc.change = Some(aborted)).job(job).is_refused("still being cancelled");

@@ -32,7 +32,11 @@ impl Cluster {
         let mut known = Known { doc: self.doc.clone(), ..case.known.clone() };
         for (report, [chosen, runs]) in known.reports.iter_mut().zip(self.nodes) {
             report.security = [chosen.min(runs), chosen.max(runs)];
-            report.restarts.extend((chosen != runs).then(|| Restart { role: Role::Kafka, reasons: Vec::new() }));
+            report.restarts.extend((chosen != runs).then(|| Restart {
+                role: Role::Kafka,
+                reasons: Vec::new(),
+                keys: Some(Vec::new()),
+            }));
         }
         match plan(&case.config, &case.request, &known) {
             Ok(it) => {
@@ -122,5 +126,8 @@ fn another_edit_can_be_applied_while_the_clients_move() {
 fn a_node_that_has_closed_its_old_port_without_the_operator_is_named() {
     let case = case(true).all(|it| it.security = [Used; 2]).on("n2", |it| it.security = [Closed; 2]);
     let reasons = plan(&case.config, &case.request, &case.known).expect_err("a refusal");
-    assert!(reasons[0].starts_with("n2 is in the phase \"closed\" of securing, but n1"), "{reasons:?}");
+    assert!(
+        reasons[0].to_string().starts_with("phases-differ: n2 is in the phase \"closed\" of securing, but n1"),
+        "{reasons:?}"
+    );
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::config::Config;
 use crate::membership::moves::named;
 use crate::membership::placement::{self, Goal, Job, Layout, Move, Partition, Placement};
-use crate::model::{BrokerId, Role, size};
+use crate::model::ObjectionCode::{FactorTooHigh, TopicUnknown};
+use crate::model::{BrokerId, Objection, Role, size};
 
 /// The goal of `job`, or `None` for a cluster that is even. `left_empty` are the brokers that get no replicas.
 pub(super) fn goal(
@@ -14,7 +15,7 @@ pub(super) fn goal(
     layout: &Layout,
     left_empty: &[BrokerId],
     notes: &mut Vec<String>,
-) -> Result<Option<Goal>, String> {
+) -> Result<Option<Goal>, Objection> {
     let mut goal = Goal { job: Some(job.clone()), spared: left_empty.to_vec(), ..Goal::default() };
     let mut staying = 0;
     for node in config.nodes_with(Role::Kafka) {
@@ -41,12 +42,12 @@ pub(super) fn goal(
     let all: BTreeSet<&str> = layout.partitions.iter().map(|it| it.topic.as_str()).collect();
     let unknown: BTreeSet<&str> = topics.iter().map(String::as_str).filter(|it| !all.contains(it)).collect();
     if !unknown.is_empty() {
-        return Err(format!("the cluster has no such topic: {}", named(unknown)));
+        return Err(TopicUnknown.because(format!("the cluster has no such topic: {}", named(unknown))));
     } else if *factor > staying {
         let help = "add a broker, or choose a lower factor";
-        return Err(format!(
+        return Err(FactorTooHigh.because(format!(
             "the replication factor {factor} needs {factor} brokers, but the cluster has {staying}: {help}"
-        ));
+        )));
     }
     let has_more = |it: &&Partition| it.replicas.len() > *factor && topics.contains(&it.topic);
     let higher: BTreeSet<&str> = layout.partitions.iter().filter(has_more).map(|it| it.topic.as_str()).collect();

@@ -1,19 +1,30 @@
 //! Decides which of the `security::mistakes` in a plan are refused. That needs proof, so a mistake with which a JVM
-//! already runs is only a warning. `next_settings` calls it, but not for a reload.
+//! already runs is only a warning.
 //!
-//! Effects: through `security`, which reads files; asks a broker, but only if there is a mistake.
+//! Effects: through `security`, which reads files; asks a broker, but only if there is a mistake; the clock.
 
 use std::cell::LazyCell;
 
 use crate::checks::{Finding, Weight, data_directories, identity_file};
 use crate::cluster::preconditions::questions::{Answer, Ask, Question};
 use crate::config::Running;
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
 use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec};
 use crate::security::file::is_missing;
 use crate::security::jaas::JaasFile;
 use crate::security::mistakes::{self, AUTHORIZER, Doubt, Mistake};
 use crate::security::principal::{JvmSettings, Loaded};
+
+use super::case::{Case, QUERY_LIMIT};
+
+pub(super) fn mistakes(case: &Case<'_>) -> Vec<Finding> {
+    let (plan, running, loaded) = (case.plan.clone(), case.running().clone(), case.compared().loaded.clone());
+    let ask = case.examiner.ask;
+    let found = spawn(move || judge_security(&plan, &running, &loaded, ask));
+    found.wait(Deadline::after(QUERY_LIMIT * 5)).unwrap_or_default()
+}
 
 /// Blocks.
 pub fn judge_security(plan: &Plan, running: &Running, loaded: &[(Role, Loaded)], ask: Ask) -> Vec<Finding> {

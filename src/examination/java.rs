@@ -1,0 +1,162 @@
+//! Lets Java judge the options, and Kafka or ZooKeeper the properties, with which the JVMs would start.
+//!
+//! Only what an edit changes is judged, unless the node starts or changes its release. So a reload for a package update
+//! starts no Java, and is not refused for a setting with which a JVM already runs.
+//!
+//! Effects: runs Java; reads jars; as the service's user, writes to `cache_dir`, and a digest of accepted settings to
+//! `runtime_dir`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::time::Duration;
+
+use ring::digest::{SHA256, digest};
+
+use crate::checks::settings::{self, operator_properties};
+use crate::checks::{Finding, Weight, missing_classes, option_findings};
+use crate::jvm::former::Record;
+use crate::jvm::inputs::Inputs;
+use crate::jvm::rehearsal::{Verdict, property_names, rehearse};
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
+use crate::machine::jvm_options::{check_jvm_options, check_jvm_options_in};
+use crate::machine::scratch::Scratch;
+use crate::model::Role;
+use crate::plan::diff::{Difference, OPTION};
+use crate::plan::{Plan, ServiceSpec};
+
+use super::Occasion;
+use super::case::{Case, QUERY_LIMIT};
+
+impl Case<'_> {
+    /// Time limit for one Java process. It needs 2 s, but more on a busy node.
+    pub(super) fn java_limit(&self) -> Duration {
+        // A node has 60 s for its answer to `apply`, and five minutes for that to `upgrade`.
+        Duration::from_secs(if self.occasion == Occasion::Upgrade { 60 } else { 40 })
+    }
+
+    /// Whether Java judges also what a running JVM has accepted.
+    fn asks_about_everything(&self) -> bool {
+        self.occasion.shows_everything() || self.occasion == Occasion::Upgrade
+    }
+
+    /// The verdict on the service with this `index` in the plan. Java runs once, however many checks ask.
+    pub(super) fn verdict(&self, index: usize) -> &Verdict {
+        self.verdicts[index].get_or_init(|| {
+            let keeps_it = !self.asks_about_everything() && self.has_services_user();
+            let (plan, limit) = (self.plan.clone(), self.java_limit());
+            let asked = spawn(move || remembered_verdict(&plan, &plan.services[index], keeps_it, limit));
+            let late = || Verdict::Unknown("Java did not exit in time".to_owned());
+            asked.wait(Deadline::after(limit + QUERY_LIMIT)).unwrap_or_else(late)
+        })
+    }
+}
+
+pub(super) fn options(case: &Case<'_>) -> Vec<Finding> {
+    if case.occasion == Occasion::Start {
+        return options_at_start(case);
+    }
+    if case.occasion.shows_everything() {
+        return options_without_cache(case.plan);
+    }
+    let is_edited = || case.roles().any(|role| case.touches(role, &[OPTION, "Java"]));
+    let is_due = case.asks_about_everything() || (case.reads_like_the_service() && is_edited());
+    if !is_due {
+        Vec::new()
+    } else if case.examiner.is_in_service || case.has_services_user() {
+        option_findings(check_jvm_options(case.plan))
+    } else {
+        options_without_cache(case.plan)
+    }
+}
+
+fn options_at_start(case: &Case<'_>) -> Vec<Finding> {
+    // A JVM of the previous supervisor must not wait for Java to be adopted.
+    if case.has_jvms_to_adopt() {
+        return Vec::new();
+    }
+    let mut found = option_findings(check_jvm_options(case.plan));
+    // Until a service was ready once, what Java refuses is an error in the configuration. Later such a JVM exits at
+    // once and is tried again, perhaps with its former settings, and the other one starts.
+    if Role::ALL.into_iter().any(|role| Record::read(&case.plan.config.paths.state_dir, role).is_some()) {
+        found.iter_mut().for_each(|finding| finding.weight = Weight::Warn);
+    }
+    found
+}
+
+fn options_without_cache(plan: &Plan) -> Vec<Finding> {
+    match Scratch::create() {
+        Ok(scratch) => option_findings(check_jvm_options_in(plan.clone(), &scratch.0)),
+        Err(error) => {
+            vec![Finding::new(Weight::Note, "jvm-not-asked", format!("the JVM options were not checked: {error}"), "")]
+        }
+    }
+}
+
+pub(super) fn plugins(case: &Case<'_>) -> Vec<Finding> {
+    let is_edited = || case.reads_like_the_service() && case.roles().any(|role| case.is_changed(role));
+    if case.asks_about_everything() || is_edited() { case.on_disks(missing_classes) } else { Vec::new() }
+}
+
+/// The release's verdict on the properties of each JVM.
+pub(super) fn properties(case: &Case<'_>) -> Vec<Finding> {
+    // The heap and the collector make no difference to a rehearsal.
+    let is_tuning = |it: &Difference| it.what == OPTION && it.from.iter().chain(&it.to).all(|it| it.starts_with("-X"));
+    let is_due =
+        |role: Role| case.asks_about_everything() || !case.runs(role) || !case.differences(role).all(is_tuning);
+    let due: Vec<(usize, Role)> = case.roles().enumerate().filter(|(_, role)| is_due(*role)).collect();
+    // The JVMs judge at the same time. Without a thread, the loop below asks.
+    std::thread::scope(|scope| {
+        for &(index, _) in due.iter().skip(1) {
+            let _ = std::thread::Builder::new().spawn_scoped(scope, move || case.verdict(index));
+        }
+        due.iter().filter_map(|&(index, role)| finding_of(case, role, case.verdict(index))).collect()
+    })
+}
+
+fn finding_of(case: &Case<'_>, role: Role, verdict: &Verdict) -> Option<Finding> {
+    match verdict {
+        Verdict::Accepted => None,
+        Verdict::Refused(sentence) => {
+            let changed: Vec<&str> = case.differences(role).map(|it| it.what.as_str()).collect();
+            Some(settings::refused_setting(case.plan, role, sentence, &changed))
+        }
+        Verdict::Unknown(reason) => Some(settings::unjudged(case.plan, role, reason)),
+    }
+}
+
+/// One reload asks twice, and `apply` up to three times, so the digest of accepted settings is kept. Passwords could be
+/// guessed from it, so only the service can read it.
+fn remembered_verdict(plan: &Plan, service: &ServiceSpec, keeps_it: bool, limit: Duration) -> Verdict {
+    let arguments: Vec<&str> = service.args.iter().map(|arg| arg.text.as_str()).collect();
+    let settings = (arguments, service.files.first().map(|file| &file.text), Inputs::read(plan, service));
+    let digest = digest(&SHA256, &serde_json::to_vec(&settings).unwrap_or_default());
+    let record = plan.config.paths.runtime_dir.join(format!("{}.accepted", service.role()));
+    if fs::read(&record).is_ok_and(|accepted| accepted == digest.as_ref()) {
+        return Verdict::Accepted;
+    }
+    let verdict = rehearse(plan, service, "", None, limit);
+    if keeps_it && verdict == Verdict::Accepted {
+        let _ = write_whole(&record, digest.as_ref(), 0o600, Durability::Process); // otherwise Java is asked again
+    }
+    verdict
+}
+
+/// The operator's properties that the release ignores.
+pub(super) fn unknown_properties(case: &Case<'_>) -> Vec<Finding> {
+    let is_edited = |role: &Role| {
+        let mut written = operator_properties(case.plan, *role).iter();
+        written.any(|property| case.asks_about_everything() || case.touches(*role, &[&property.key]))
+    };
+    let edited: Vec<Role> = case.roles().filter(is_edited).collect();
+    if edited.is_empty() {
+        return Vec::new();
+    }
+    let (plan, limit) = (case.plan.clone(), case.java_limit());
+    let asked = spawn(move || property_names(&plan, limit));
+    // The verdict reports a Java that does not run.
+    let Some(Ok(known)) = asked.wait(Deadline::after(limit + QUERY_LIMIT)) else { return Vec::new() };
+    edited.into_iter().flat_map(|role| settings::unknown_properties(case.plan, role, &known)).collect()
+}

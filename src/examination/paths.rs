@@ -1,0 +1,117 @@
+//! Checks whether a supervisor could create and use its own directories, without doing so. It exits with 78 if it
+//! cannot (`machine::node_lock`, `report::ask`, `jvm::run_file`).
+//!
+//! Effects: reads the modes of these directories and of some files in them, and the unit.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::unistd::{AccessFlags, access, geteuid};
+
+use crate::checks::{Finding, Weight, service_user, survey};
+use crate::config::Paths;
+use crate::jvm::RunFile;
+use crate::machine::host::{HostRoot, as_root};
+use crate::machine::node_lock::lock_file;
+use crate::plan::Plan;
+use crate::report::ask::SOCKET_NAME;
+
+use super::Occasion;
+use super::case::{Case, QUERY_LIMIT};
+
+/// How this process learns what the service may do.
+enum Rights {
+    /// It has the same user, so the kernel says it.
+    Own,
+    /// It is root, so only the owners and modes say it.
+    OfUser(String),
+    /// It is a third user, and learns only what holds for all users.
+    Unknown,
+}
+
+/// A hand-over waits for this, so it has a time limit on every occasion.
+pub(super) fn own_directories(case: &Case<'_>) -> Vec<Finding> {
+    let (is_in_service, occasion) = (case.examiner.is_in_service, case.occasion);
+    case.within(QUERY_LIMIT, move |plan| {
+        let rights = if is_in_service { Rights::Own } else { rights_outside(plan, occasion) };
+        findings(&plan.config.paths, &rights)
+    })
+}
+
+fn rights_outside(plan: &Plan, occasion: Occasion) -> Rights {
+    let is_foreign = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.uid() != geteuid().as_raw());
+    let paths = &plan.config.paths;
+    match service_user(&survey::unit(&HostRoot::machine())) {
+        // A takeover gives the directories to the service.
+        _ if occasion == Occasion::Takeover => Rights::Unknown,
+        Some(user) if as_root() && user != "root" => Rights::OfUser(user),
+        Some(user) if user != plan.facts.user => Rights::Unknown,
+        // Without a unit, only the owner of its directories shows which user runs the node.
+        None if [&paths.runtime_dir, &paths.state_dir].into_iter().any(is_foreign) => Rights::Unknown,
+        Some(_) | None => Rights::Own,
+    }
+}
+
+fn findings(paths: &Paths, rights: &Rights) -> Vec<Finding> {
+    let Paths { runtime_dir, state_dir, cache_dir, .. } = paths;
+    // The survey of `check` judges the modes of these two directories for root, and has a command that corrects them.
+    let for_directories = if let Rights::OfUser(_) = rights { &Rights::Unknown } else { rights };
+    let checked = [
+        (
+            "runtime_dir",
+            runtime_dir,
+            can_write_in(runtime_dir, for_directories).and_then(|()| can_have_socket(runtime_dir)),
+        ),
+        (
+            "state_dir",
+            state_dir,
+            can_write_in(state_dir, for_directories).and_then(|()| can_open_files(state_dir, rights)),
+        ),
+        // Without the cache a start is only slower, so it is enough that the directory exists.
+        ("cache_dir", cache_dir, if cache_dir.is_dir() { Ok(()) } else { can_write_in(cache_dir, rights) }),
+    ];
+    let finding = |(key, path, checked): (&str, &PathBuf, Result<(), String>)| {
+        let text = format!("the supervisor cannot use [paths] {key} {}: {}", path.display(), checked.err()?);
+        let remedy = "make it a directory that the service's user can write, or choose another path";
+        Some(Finding::new(Weight::Refuse, "path-unusable", text, remedy))
+    };
+    checked.into_iter().filter_map(finding).collect()
+}
+
+/// A missing directory is created, with those above it.
+fn can_write_in(directory: &Path, rights: &Rights) -> Result<(), String> {
+    let Some(nearest) = directory.ancestors().find(|path| fs::symlink_metadata(path).is_ok()) else { return Ok(()) };
+    match fs::metadata(nearest) {
+        Ok(found) if found.is_dir() => allows(nearest, AccessFlags::W_OK | AccessFlags::X_OK, rights),
+        Ok(_) => Err(format!("{} is no directory", nearest.display())),
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => Ok(()),
+        Err(_) => Err(format!("{} is a link that leads nowhere", nearest.display())),
+    }
+}
+
+fn can_open_files(state_dir: &Path, rights: &Rights) -> Result<(), String> {
+    allows(&lock_file(state_dir), AccessFlags::R_OK | AccessFlags::W_OK, rights)?;
+    allows(&RunFile::path(state_dir), AccessFlags::R_OK, rights)
+}
+
+fn can_have_socket(runtime_dir: &Path) -> Result<(), String> {
+    let address = SocketAddr::from_pathname(runtime_dir.join(SOCKET_NAME));
+    address.map(drop).map_err(|_| "the path is too long for a socket".to_owned())
+}
+
+/// Fails only with proof. A missing file is created.
+fn allows(path: &Path, needed: AccessFlags, rights: &Rights) -> Result<(), String> {
+    let is_denied = match (access(path, needed), rights) {
+        (Err(Errno::EROFS), _) => return Err(format!("{} is on a file system that is read-only", path.display())),
+        // Also for root: the file is immutable.
+        (Err(Errno::EPERM), _) | (Err(Errno::EACCES), Rights::Own) => true,
+        (_, Rights::OfUser(user)) => survey::is_denied(user, path, needed.bits().unsigned_abs()),
+        (_, Rights::Own | Rights::Unknown) => false,
+    };
+    if is_denied { Err(format!("the service's user lacks a permission for {}", path.display())) } else { Ok(()) }
+}
