@@ -33,11 +33,12 @@ pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
     sockets.into_iter().map(listener).collect()
 }
 
-/// The addresses from which connections to one of `ports` are established. A busy broker's table has megabytes.
-pub(crate) fn clients(ports: &[u16]) -> BTreeSet<IpAddr> {
+/// The addresses from which connections to one of `listeners` are established. A busy broker's table has megabytes.
+pub(crate) fn clients(listeners: &[SocketAddr]) -> BTreeSet<IpAddr> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::File::open(table).ok());
     let client = |line: String| {
-        sockets(line.as_bytes(), CONNECTED).pop().filter(|(local, _)| ports.contains(&local.port()))?;
+        let (local, _) = sockets(line.as_bytes(), CONNECTED).pop()?;
+        listeners.iter().find(|listener| serves(**listener, local))?;
         Some(hex_address(line.split_ascii_whitespace().nth(2)?.split_once(':')?.0)?.to_canonical())
     };
     tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok)).filter_map(client).collect()
@@ -87,9 +88,13 @@ fn has_stranger(table: &str, address: SocketAddr, user: u32) -> bool {
         .filter(is_foreign)
         .flat_map(|line| [LISTEN, CONNECTED].map(|it| sockets(line.as_bytes(), it)))
         .flatten();
-    found.any(|(at, _)| {
-        at.port() == address.port() && (at.ip().is_unspecified() || at.ip().to_canonical() == address.ip())
-    })
+    found.any(|(at, _)| serves(at, address))
+}
+
+/// Whether a socket that is bound to `bound` gets the connections to `address`.
+fn serves(bound: SocketAddr, address: SocketAddr) -> bool {
+    bound.port() == address.port()
+        && (bound.ip().is_unspecified() || bound.ip().to_canonical() == address.ip().to_canonical())
 }
 
 /// Local address and inode of each line of `/proc/net/tcp{,6}` in the state `wanted`.

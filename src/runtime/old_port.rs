@@ -5,11 +5,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::config::Config;
+use crate::config::{Config, Endpoint};
 use crate::jvm::acceptor::AcceptorLog;
 use crate::logs::entries::Journal;
 use crate::logs::lock;
@@ -80,8 +81,11 @@ impl OldPortWatch {
             return;
         }
         self.due = Some(Deadline::after(INTERVAL));
+        let bound = Vec::from_iter(running.this_node().listeners.iter().map(|listener| &listener.bind));
+        let addresses = Vec::from_iter(self.record.ports.iter().map(|port| address_of(*port, &bound)));
         let (record, saver) = (Arc::clone(&self.record), self.saver.clone());
-        self.look = Some(self.worker.spawn(move || record.look(unix_seconds(), |seen| saver.save(seen))));
+        let look = move || record.look(&addresses, unix_seconds(), |seen| saver.save(seen));
+        self.look = Some(self.worker.spawn(look));
     }
 
     /// Saves everything for the next supervisor.
@@ -95,9 +99,9 @@ impl OldPortWatch {
 
 impl Record {
     /// Blocks.
-    fn look(&self, now: u64, save: impl FnOnce(PortClients)) {
+    fn look(&self, addresses: &[SocketAddr], now: u64, save: impl FnOnce(PortClients)) {
         let is_first = lock(&self.state).is_none();
-        let (first, open) = (is_first.then(|| self.load(now)), sockets::clients(&self.ports));
+        let (first, open) = (is_first.then(|| self.load(now)), sockets::clients(addresses));
         let mut state = lock(&self.state);
         *state = state.take().or(first);
         let Some(State { seen, published, saved }) = &mut *state else { return };
@@ -117,6 +121,16 @@ impl Record {
         let stored = fs::read(self.state_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok());
         let new = PortClients { ports: self.ports.clone(), since: now, ..PortClients::default() };
         State { seen: stored.filter(|it: &PortClients| it.ports == self.ports).unwrap_or(new), ..State::default() }
+    }
+}
+
+/// Where the broker has this port. Another broker of this machine may have the same port at another address. A name
+/// stands for all addresses, because Java may have resolved it to any of them.
+fn address_of(port: u16, bound: &[&Endpoint]) -> SocketAddr {
+    let all = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    match Vec::from_iter(bound.iter().filter(|it| it.port == port))[..] {
+        [only] => only.to_string().parse().unwrap_or(all),
+        _ => all,
     }
 }
 
@@ -146,7 +160,8 @@ mod tests {
         };
         let mut writes = Vec::new();
         let mut look = |record: &Record, now| {
-            record.look(now, |seen| writes.push(write(dir.path(), &seen).map(|()| now).expect("written")));
+            let addresses = [SocketAddr::new(at.ip(), record.ports[0])];
+            record.look(&addresses, now, |seen| writes.push(write(dir.path(), &seen).map(|()| now).expect("written")));
             let seen = lock(&record.state).as_ref().expect("a state").published.0.clone();
             (seen.since, seen.clients)
         };
@@ -162,5 +177,17 @@ mod tests {
         assert_eq!(look(&record(at.port()), 2000), (1000, client(false, 1310)));
         assert_eq!(look(&record(1), 3000), (3000, vec![]), "another port");
         assert_eq!(writes, [1000, 1010, 1310, 2000, 3000]);
+    }
+
+    #[test]
+    fn a_client_of_the_same_port_at_another_address_is_not_counted() {
+        let other = TcpListener::bind("127.0.0.2:0").expect("a port");
+        let at = other.local_addr().expect("an address");
+        let _connection = (TcpStream::connect(at).expect("connected"), other.accept().expect("accepted"));
+        let clients = |host: &str| {
+            let bound = Endpoint { host: host.to_owned(), port: at.port() };
+            sockets::clients(&[address_of(at.port(), &[&bound])]).len()
+        };
+        assert_eq!(["127.0.0.3", "127.0.0.2", "0.0.0.0", "[::]", "kafkanode1"].map(clients), [0, 1, 1, 1, 1]);
     }
 }
