@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::apply::securing::phases;
 use crate::checks::{Finding, Weight};
 use crate::cluster::preconditions::security_phase;
+use crate::config::security::SecurityPhase;
 use crate::config::{Config, Origin};
 use crate::examination::{Examiner, Occasion, Summary, examine, plan_here};
 use crate::jvm::running_roles;
@@ -84,8 +85,15 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
 /// Stores the phase of securing in which a new machine begins.
 fn with_phase(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
     let Some(by_ports) = security_phase::of_new_node(&config) else { return Ok(config) };
+    let as_the_others = chosen_security::in_phase(&config, by_ports).ok();
+    // The phase is stored once. Without its bundle the node could neither read the change nor start a JVM.
+    if matches!(by_ports, SecurityPhase::Offered | SecurityPhase::Used)
+        && let Some(Err(error)) = as_the_others.as_ref().map(Config::require_secrets)
+    {
+        return Err(fail(Exit::TryLater, &format!("{error}; the node starts when it can read that file")));
+    }
     let read_change = || {
-        let doc = chosen_security::in_phase(&config, by_ports).ok().and_then(|config| change_by_cluster(&config));
+        let doc = as_the_others.as_ref().and_then(change_by_cluster);
         if doc.is_none() {
             let text = "cannot read how far the cluster is secured, so this new machine follows the ports of the other \
                         brokers; run kafka-node apply when it has started, also if the change seems done";

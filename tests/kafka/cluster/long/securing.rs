@@ -4,6 +4,7 @@ pub mod clients;
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use kafka_node::cluster::preconditions::security_phase;
@@ -77,6 +78,24 @@ fn phase_of_new_machine(bed: &Bed) -> Option<SecurityPhase> {
     security_phase::of_new_node(&config)
 }
 
+/// A machine replaces node 3, and its bundle is not copied yet.
+fn new_machine_without_bundle_stores_no_phase(bed: &Bed) {
+    let machine = tempfile::tempdir().expect("a directory");
+    let (file, at) = (machine.path().join("kafka-node.toml"), machine.path().display());
+    fs::copy(bed.config(), &file).expect("copied");
+    fs::create_dir(machine.path().join("conf.d")).expect("a directory for drop-ins");
+    let own = format!(
+        "security = {{ enabled = true, bundle = '{at}/absent' }}\n\
+         paths = {{ runtime_dir = '{at}/run', state_dir = '{at}/state' }}"
+    );
+    fs::write(machine.path().join("conf.d/own.toml"), own).expect("a drop-in");
+    let mut start = Command::new("timeout");
+    start.arg("60").arg(bed.command(3).get_program()).arg("--config").arg(file).args(["--node", "kafkanode3", "run"]);
+    let ended = start.env_remove("NOTIFY_SOCKET").output().expect("kafka-node run");
+    let has_phase = machine.path().join("state/security").exists();
+    assert_eq!((ended.status.code(), has_phase), (Some(75), false), "{ended:?}");
+}
+
 /// Secures three running nodes under load. `fault` is called when the change has begun. Returns the clients of the
 /// secured cluster.
 fn secure(bed: &mut Bed, fault: impl FnOnce(&mut Bed, &Load)) -> (Load, Strangers) {
@@ -92,6 +111,7 @@ fn secure(bed: &mut Bed, fault: impl FnOnce(&mut Bed, &Load)) -> (Load, Stranger
     bed.until_printed(1, "apply status", "127.0.0.1");
     run(bed, "apply resume", false, "--force");
     assert_eq!(phase_of_new_machine(bed), Some(SecurityPhase::Used));
+    new_machine_without_bundle_stores_no_phase(bed);
 
     let (allowed, denied) = (create_user(bed, "app"), create_user(bed, "stranger"));
     allow(bed, "app");
