@@ -21,6 +21,10 @@ fn refusal(code: &'static str, checked: Result<(), String>) -> Vec<Finding> {
 /// A file may still arrive, but systemd passes credentials only at the start of the unit. Outside the unit a credential
 /// is usually unreadable, so there it counts as missing only if the unit does not name it.
 pub(super) fn credentials(case: &Case<'_>) -> Vec<Finding> {
+    // A supervisor that runs may have another unit, and checks this itself before its step.
+    if !case.examiner.is_in_service && !case.examiner.state_dirs.is_empty() {
+        return Vec::new();
+    }
     let is_missing = |file: &&SecretFile| {
         let name = file.path.file_name().unwrap_or_default().to_string_lossy();
         file.is_credential && (case.examiner.is_in_service || !credentials::may_pass(&HostRoot::machine(), &name))

@@ -161,6 +161,17 @@ fn a_reload_is_not_refused() {
 }
 
 #[test]
+fn a_command_leaves_the_credentials_to_a_supervisor_that_runs() {
+    let plan = plan(&["P.'x.password' = { credential = 'absent' }"]);
+    let refuses = |state_dirs| {
+        let examiner = Examiner { state_dirs, ..Examiner::outside(SILENT) };
+        examine(&plan, Occasion::Restart, &examiner).iter().any(|it| it.remedy.contains("LoadCredential="))
+    };
+    assert!(refuses(Vec::new()));
+    assert!(!refuses(vec![plan.config.paths.state_dir.clone()]));
+}
+
+#[test]
 fn a_jvm_does_not_run_with_a_mistake_in_a_file_that_was_replaced() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let option = format!("kafka.jvm_options = ['-Djava.security.auth.login.config={}']", file.path().display());
