@@ -26,10 +26,13 @@ async fn a_late_or_doubled_request_touches_no_other_life() {
     let room = Room::new("fence-late").await;
     let dead = room.broker().await;
     dead.register().await;
-    // When a machine has vanished, every other node tries to close the session.
-    let (one, other) = (room.session(), room.session());
-    let both = tokio::join!(one.fence(dead.session(), LIMIT), other.fence(dead.session(), LIMIT));
-    assert!(!matches!(both, (FenceOutcome::Failed(_), _) | (_, FenceOutcome::Failed(_))), "{both:?}");
+    // When a machine has vanished, every other node tries to close the session. They can cut each other off, and then
+    // try again, as `supervisor::fencing` does.
+    let closes = async || {
+        let outcome = room.session().fence(dead.session(), LIMIT).await;
+        matches!(outcome, FenceOutcome::Closed | FenceOutcome::AlreadyClosed)
+    };
+    tokio::join!(until("one has closed it", &closes), until("the other has closed it", &closes));
     let next = room.broker().await;
     next.register().await;
     for session in [dead.session(), SessionId(next.session().0 + NEVER_GIVEN), SessionId(1)] {
