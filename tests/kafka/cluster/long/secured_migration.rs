@@ -181,60 +181,64 @@ async fn upgrade(bed: &Bed, options: &[&str]) {
     assert!(child.wait().expect("a child").success() && !said().contains(SECRET), "{}", bed.story(1));
 }
 
-#[tokio::test]
-async fn a_secured_cluster_migrates_and_returns_without_becoming_more_open() {
-    budget::take(8, 500);
-    let mut bed = bed();
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    let hidden = CreateMode::Persistent.with_acls(Acls::creator_all());
-    let kafka = eventually("the brokers' user", async || {
-        let kafka = zookeeper(true).await?;
-        kafka.create("/config/users/broker", KEYS.as_bytes(), &hidden).await.map(|_| kafka.clone())
-    })
-    .await;
-    let (change, numbered) = (br#"{"version":2,"entity_path":"users/broker"}"#, CreateMode::PersistentSequential);
-    kafka
-        .create("/config/changes/config_change_", change, &numbered.with_acls(Acls::creator_all()))
-        .await
-        .expect("sent");
-    // As zookeeper-security-migration.sh of 3.9.1 leaves it (KAFKA-19480).
-    kafka.create("/migration", b"", &hidden).await.expect("a znode");
-    drop(kafka);
-    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    administer(&bed, "before");
-    assert_rights(&bed, "allowed").await;
+mod variants {
+    use super::*;
 
-    upgrade(&bed, &["--to", "4.4.0"]).await;
-    assert_rights(&bed, "allowed").await;
-    let config = bed.load(2).expect("the configuration");
-    assert!(config.uses_controllers());
-    eventually("the same metadata", async || inventory::compare(&config, LIMIT).await).await;
-    administer(&bed, "during");
-    eventually("the keys of a new user are hidden", async || {
-        let read = async { zookeeper(false).await?.get_data("/config/users/late").await }.await;
-        if matches!(read, Err(Error::NoAuth)) { Ok(()) } else { Err(read) }
-    })
-    .await;
-    let written = zookeeper(false).await.expect("a session").set_data("/controller", b"", Some(i32::MAX)).await;
-    assert_eq!(written.err(), Some(Error::NoAuth));
-    // Kafka does not write the deletion of the quota to ZooKeeper.
-    eventually("a difference", async || match inventory::compare(&config, LIMIT).await {
-        Err(difference) if difference.contains("producer_byte_rate of client-id app") => Ok(()),
-        other => Err(other),
-    })
-    .await;
-    assert!(bed.processes().iter().all(|(_, line)| !line.contains(SECRET)));
+    #[tokio::test]
+    async fn a_secured_cluster_migrates_and_returns_without_becoming_more_open() {
+        budget::take(8, 500);
+        let mut bed = bed();
+        [1, 2, 3].iter().for_each(|n| bed.start(*n));
+        let hidden = CreateMode::Persistent.with_acls(Acls::creator_all());
+        let kafka = eventually("the brokers' user", async || {
+            let kafka = zookeeper(true).await?;
+            kafka.create("/config/users/broker", KEYS.as_bytes(), &hidden).await.map(|_| kafka.clone())
+        })
+        .await;
+        let (change, numbered) = (br#"{"version":2,"entity_path":"users/broker"}"#, CreateMode::PersistentSequential);
+        kafka
+            .create("/config/changes/config_change_", change, &numbered.with_acls(Acls::creator_all()))
+            .await
+            .expect("sent");
+        // As zookeeper-security-migration.sh of 3.9.1 leaves it (KAFKA-19480).
+        kafka.create("/migration", b"", &hidden).await.expect("a znode");
+        drop(kafka);
+        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        administer(&bed, "before");
+        assert_rights(&bed, "allowed").await;
 
-    upgrade(&bed, &["--back"]).await;
-    assert_eq!(bed.load(2).expect("the configuration").phase(), None);
-    assert_rights(&bed, "late").await;
-    let znodes = inventory::copy(&config, LIMIT).await.expect("all znodes");
-    assert!(znodes.contains("/config/users/late") && !znodes.contains("producer_byte_rate"), "{znodes}");
-    stop_all_cleanly(&mut bed, &[1, 2, 3]);
-    assert_nothing_left(&bed);
-    // The ids that Kafka makes can contain any three characters.
-    let texts = [bed.log_text(1), bed.log_text(2), bed.log_text(3), znodes].concat();
-    for secret in ["scram", "store", "digest", "tokens", "encoder"] {
-        assert!(!texts.contains(&format!("{SECRET}{secret}")), "{secret}");
+        upgrade(&bed, &["--to", "4.4.0"]).await;
+        assert_rights(&bed, "allowed").await;
+        let config = bed.load(2).expect("the configuration");
+        assert!(config.uses_controllers());
+        eventually("the same metadata", async || inventory::compare(&config, LIMIT).await).await;
+        administer(&bed, "during");
+        eventually("the keys of a new user are hidden", async || {
+            let read = async { zookeeper(false).await?.get_data("/config/users/late").await }.await;
+            if matches!(read, Err(Error::NoAuth)) { Ok(()) } else { Err(read) }
+        })
+        .await;
+        let written = zookeeper(false).await.expect("a session").set_data("/controller", b"", Some(i32::MAX)).await;
+        assert_eq!(written.err(), Some(Error::NoAuth));
+        // Kafka does not write the deletion of the quota to ZooKeeper.
+        eventually("a difference", async || match inventory::compare(&config, LIMIT).await {
+            Err(difference) if difference.contains("producer_byte_rate of client-id app") => Ok(()),
+            other => Err(other),
+        })
+        .await;
+        assert!(bed.processes().iter().all(|(_, line)| !line.contains(SECRET)));
+
+        upgrade(&bed, &["--back"]).await;
+        assert_eq!(bed.load(2).expect("the configuration").phase(), None);
+        assert_rights(&bed, "late").await;
+        let znodes = inventory::copy(&config, LIMIT).await.expect("all znodes");
+        assert!(znodes.contains("/config/users/late") && !znodes.contains("producer_byte_rate"), "{znodes}");
+        stop_all_cleanly(&mut bed, &[1, 2, 3]);
+        assert_nothing_left(&bed);
+        // The ids that Kafka makes can contain any three characters.
+        let texts = [bed.log_text(1), bed.log_text(2), bed.log_text(3), znodes].concat();
+        for secret in ["scram", "store", "digest", "tokens", "encoder"] {
+            assert!(!texts.contains(&format!("{SECRET}{secret}")), "{secret}");
+        }
     }
 }
