@@ -135,9 +135,14 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
-/// How many of `full` schedules to run: a hundredth, unless `KAFKA_NODE_SIM_FULL` is set as in `cargo xtask test`.
+/// The share of all schedules that runs. `cargo xtask` sets a larger one.
+fn percent() -> u64 {
+    from_environment("KAFKA_NODE_SIM_PERCENT").unwrap_or(1)
+}
+
+/// How many of `full` schedules to run.
 fn scaled(full: u64) -> u64 {
-    if std::env::var_os("KAFKA_NODE_SIM_FULL").is_some() { full } else { full / 100 }
+    full * percent() / 100
 }
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {

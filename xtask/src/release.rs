@@ -123,6 +123,7 @@ fn perform(task: &Task, work: &Work) -> Result<String> {
         }
         Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
         Work::Variants => crate::suite::variants(task),
+        Work::Schedules => crate::suite::schedules(task),
         Work::Bed { family, settings, scenarios } => {
             let package = build(*family, Arch::X86_64)?;
             testbed::test_on_fresh_bed(task, BED, *settings, package, scenarios).map(|()| String::new())

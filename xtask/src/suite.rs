@@ -28,6 +28,8 @@ const WAITING: [&str; 2] = ["processes", "system"];
 const COMPUTING: &str = "functions";
 /// The optimised simulation. It has a build directory of its own, so it is built beside the other steps.
 pub const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
+/// The share of their schedules that the simulations run in the step `sim`.
+const SIM_PERCENT: &str = "25";
 /// The examples that tests run as child processes. The other examples are for benchmarks.
 const CHILDREN: [&str; 5] = ["fake-jvm", "journal-child", "notify-child", "orphan", "pages"];
 /// The module of the program `kafka` with the long tests.
@@ -86,8 +88,10 @@ enum Step {
     Package,
     /// One node under systemd in a container: start, kill -9, stop (needs root; only with --all, or if named)
     Bed,
-    /// The simulations
+    /// The simulations, with a quarter of their schedules
     Sim,
+    /// The simulations with all schedules (runs only if named)
+    Schedules,
     /// Build the release binary and check its size (runs only if named: it takes minutes, and `cargo xtask rpm` builds
     /// it too)
     Size,
@@ -99,7 +103,7 @@ impl Step {
             Step::Fetch | Step::Fmt | Step::Build | Step::Test | Step::Kafka => true,
             Step::Clippy | Step::Package | Step::Sim => true,
             Step::LastRelease | Step::Bed => all,
-            Step::Long | Step::Variants | Step::Size => false,
+            Step::Long | Step::Variants | Step::Schedules | Step::Size => false,
         }
     }
 }
@@ -115,7 +119,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
         if step == Step::Fetch && only.is_none() {
             suite.start_early(Step::Build, &mut build_all(task))?;
-            suite.start_early(Step::Sim, &mut simulations(task))?;
+            suite.start_early(Step::Sim, &mut simulations(task, SIM_PERCENT))?;
         }
         suite.perform_and_sweep(step)
     });
@@ -131,9 +135,18 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 
 /// Runs the step `variants` for another task, and returns its note for the summary.
 pub fn variants(task: &Task) -> Result<String> {
+    run_alone(task, Step::Variants)
+}
+
+/// The same for the step `schedules`.
+pub fn schedules(task: &Task) -> Result<String> {
+    run_alone(task, Step::Schedules)
+}
+
+fn run_alone(task: &Task, step: Step) -> Result<String> {
     process::adopt_orphans()?;
     let mut suite = Suite::new(task);
-    let done = suite.perform_and_sweep(Step::Variants);
+    let done = suite.perform_and_sweep(step);
     suite.end();
     done
 }
@@ -250,7 +263,8 @@ impl<'a> Suite<'a> {
             Step::Kafka => return self.on_kafka(step, &["--skip", VARIANTS, "--skip", LONG]),
             Step::Long => return self.on_kafka(step, &["--skip", VARIANTS, LONG]),
             Step::Variants => return self.on_kafka(step, &[VARIANTS]),
-            Step::Sim => return self.follow(step, &mut simulations(task)),
+            Step::Sim => return self.follow(step, &mut simulations(task, SIM_PERCENT)),
+            Step::Schedules => return self.follow(step, &mut simulations(task, "100")),
             Step::Size => return cargo::size(&cargo::kafka_node(task, "release")?),
             Step::Bed => testbed::short(task)?,
         }
@@ -400,10 +414,11 @@ fn test_programs(directory: &Path) -> Vec<String> {
     entries.iter().filter(is_program).filter_map(|path| Some(path.file_stem()?.to_str()?.to_owned())).collect()
 }
 
-/// Runs the simulations with all their schedules. An overflow in a decision fails them.
-fn simulations(task: &Task) -> Command {
+/// Runs the simulations with this share of their schedules. An overflow in a decision fails them.
+fn simulations(task: &Task, percent: &str) -> Command {
     let mut command = tests(task, &SIM);
-    job::at_lowest_priority(command.env("KAFKA_NODE_SIM_FULL", "1").env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true"))
+    command.env("KAFKA_NODE_SIM_PERCENT", percent).env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true");
+    job::at_lowest_priority(&command)
 }
 
 fn last_release(task: &Task) -> Result<PathBuf> {

@@ -3,7 +3,7 @@
 use kafka_node_core::model::Rng;
 
 use crate::clock::{MS, SEC, Time};
-use crate::scaled;
+use crate::percent;
 use crate::schedule::{between, pick};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +36,9 @@ impl Kind {
         Kind::combined(Release::Kraft4).dynamic(),
     ];
 
-    /// The kinds for a test that repeats itself in each. Without `KAFKA_NODE_SIM_FULL` it has one of each release.
+    /// The kinds for a test that repeats itself in each. With the smallest share of schedules it has one of each release.
     pub fn tried() -> impl Iterator<Item = Kind> {
-        let is_full = scaled(1) == 1;
+        let is_full = percent() > 1;
         Kind::ALL.into_iter().enumerate().filter(move |(index, _)| is_full || [0, 1, 8].contains(index)).map(|it| it.1)
     }
 

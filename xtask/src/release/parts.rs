@@ -29,6 +29,7 @@ pub enum Work {
     Package(Family, Arch),
     Emulate,
     Variants,
+    Schedules,
     /// Scenarios on a fresh bed, with the package for x86_64.
     Bed {
         family: Family,
@@ -45,6 +46,7 @@ impl fmt::Display for Work {
             Work::Package(Family::Deb, arch) => write!(f, "build the .deb for {arch}, and check its limits"),
             Work::Emulate => write!(f, "test the binary for aarch64 under emulation"),
             Work::Variants => write!(f, "the variants of the long tests on real clusters"),
+            Work::Schedules => write!(f, "the simulations with all schedules"),
             Work::Bed { scenarios, .. } => {
                 let names: Vec<&str> = scenarios.iter().map(|(name, ..)| *name).collect();
                 write!(f, "{}", names.join(", "))
@@ -63,6 +65,7 @@ pub fn all() -> Result<Vec<Part>> {
         ("deb-aarch64", Work::Package(Family::Deb, Arch::Aarch64)),
         ("emulated", Work::Emulate),
         ("variants", Work::Variants),
+        ("schedules", Work::Schedules),
     ];
     let zookeeper = Settings::of(NODES);
     let kraft = Settings { kafka: Kafka::Four, cgroup: Layout::Unified, ..zookeeper };
