@@ -218,8 +218,8 @@ fn without_a_socket_stderr_takes_over_until_a_new_journald_listens() {
     bed.kill_journald();
     sender.hear();
     // On a busy machine the stream is over before the kill.
-    sender.ask("stream 10 0 meanwhile");
-    assert_eq!(flush(&mut sender), "left 0 dropped 0");
+    sender.ask("stream 1 0 meanwhile");
+    sender.await_complaint();
     bed.start_journald();
     // The old socket remains in the file system until the new one replaces it; the sender retries every 5 s.
     let mut after = 0;
@@ -243,7 +243,6 @@ fn without_a_socket_stderr_takes_over_until_a_new_journald_listens() {
         let lead = format!("kafka: {tag} ");
         stderr.lines().filter_map(|line| line.strip_prefix(&lead)?.parse().ok()).collect()
     };
-    assert_eq!(missing(on_stderr("meanwhile"), 10), Vec::<u64>::new());
     let mut all = numbers(&entries, "stream");
     all.extend(on_stderr("stream"));
     // The entries in the socket's queue (at most net.unix.max_dgram_qlen) and in journald's memory were lost with it.

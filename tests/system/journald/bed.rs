@@ -5,10 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -289,6 +291,13 @@ impl Spoken {
             stderr.read_to_string(&mut text).expect("text");
         }
         text
+    }
+
+    /// Waits until the process has written to stderr, and reads nothing.
+    pub fn await_complaint(&self) {
+        let mut stderr = [PollFd::new(self.stderr.as_ref().expect("not read yet").as_fd(), PollFlags::POLLIN)];
+        let limit = PollTimeout::try_from(PATIENCE).expect("a time limit");
+        assert_eq!(poll(&mut stderr, limit), Ok(1), "nothing on stderr");
     }
 
     fn end(&mut self) {
