@@ -6,7 +6,7 @@ use std::process::Command;
 use kafka_node::checks::sorted;
 use kafka_node::cluster::preconditions::questions::{Answer, Ask};
 use kafka_node::config::security::{KAFKA_LOGIN, STORE_PASSWORD, SecurityPhase};
-use kafka_node::config::{Config, Running, Source, StartedWith, load};
+use kafka_node::config::{Config, Running, SecretFile, Source, StartedWith, load};
 use kafka_node::examination::security::judge_security;
 use kafka_node::examination::{Examiner, Occasion, examine};
 use kafka_node::machine::chosen_security::in_phase;
@@ -162,7 +162,9 @@ fn a_reload_is_not_refused() {
 
 #[test]
 fn a_command_leaves_the_credentials_to_a_supervisor_that_runs() {
-    let plan = plan(&["P.'x.password' = { credential = 'absent' }"]);
+    let mut plan = plan(&[]);
+    let problem = Some("cannot read it".to_owned());
+    plan.config.secrets.files.push(SecretFile { path: "/absent".into(), is_credential: true, problem });
     let refuses = |state_dirs| {
         let examiner = Examiner { state_dirs, ..Examiner::outside(SILENT) };
         examine(&plan, Occasion::Restart, &examiner).iter().any(|it| it.remedy.contains("LoadCredential="))
