@@ -15,14 +15,14 @@ use crate::cluster::{JAVA_11, JAVA_17, START, ready, stop_all_cleanly};
 use crate::server_jvm::provided;
 use records::Topic;
 
-const KAFKA_3: &str = "KAFKA_NODE_TEST_KAFKA_3_HOME";
-const KAFKA_4: &str = "KAFKA_NODE_TEST_KAFKA_4_HOME";
+pub const KAFKA_3: &str = "KAFKA_NODE_TEST_KAFKA_3_HOME";
+pub const KAFKA_4: &str = "KAFKA_NODE_TEST_KAFKA_4_HOME";
 const HELD: &str = "replicas-lost";
 /// All that a new machine lacks. The bed has the data of a separate controller in `zookeeper`.
-const MACHINE: [&str; 4] = ["kafka-a", "kafka-b", "zookeeper", "state"];
+pub const MACHINE: [&str; 4] = ["kafka-a", "kafka-b", "zookeeper", "state"];
 
 /// Nodes with KRaft, the release that the variable `home` names, and these lines in `[controller]`.
-fn kraft_bed(net: &str, nodes: usize, home: &str, controller: &str) -> Bed {
+pub fn kraft_bed(net: &str, nodes: usize, home: &str, controller: &str) -> Bed {
     let bed = Bed::new(net, nodes, JAVA_17, "");
     let controller = controller.replace("ROOT", &bed.config().with_file_name("{node}").display().to_string());
     let home = provided(home);
@@ -34,11 +34,11 @@ fn kraft_bed(net: &str, nodes: usize, home: &str, controller: &str) -> Bed {
     bed
 }
 
-fn separate_controller() -> String {
+pub fn separate_controller() -> String {
     format!("data_dir = 'ROOT/zookeeper'\nheap = '128m'\n{QUICK}")
 }
 
-fn empty(bed: &Bed, n: usize, directories: &[&str]) {
+pub fn empty(bed: &Bed, n: usize, directories: &[&str]) {
     for directory in directories.iter().map(|name| bed.node_dir(n).join(name)) {
         fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("an empty directory");
     }
@@ -107,29 +107,6 @@ fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() 
 }
 
 #[test]
-fn combined_nodes_of_a_static_quorum_lose_nothing_if_one_or_two_machines_are_replaced() {
-    budget::take(4, 200);
-    let net = "127.0.163";
-    let mut bed = kraft_bed(net, 3, KAFKA_4, "combined = true");
-    let orders = filled(&mut bed, net);
-    bed.cut_power(None);
-    empty(&bed, 3, &MACHINE);
-    bed.nodes().rev().for_each(|n| bed.start(n));
-    follow_advice(&bed);
-    orders.assert_replicated(200);
-
-    // The survivor has no quorum without the vote of the first empty node, which it takes for the leader if possible.
-    // It is the last to start, by a moment.
-    let leads = |n: usize| bed.status(n)["services"]["controller"]["role"] == "leader";
-    let order = if leads(1) { [1, 2, 3] } else { [2, 3, 1] };
-    bed.cut_power(None);
-    order[..2].iter().for_each(|n| empty(&bed, *n, &MACHINE));
-    order.into_iter().for_each(|n| bed.start(n));
-    follow_advice(&bed);
-    orders.assert_replicated(200);
-}
-
-#[test]
 fn a_combined_node_of_a_dynamic_quorum_votes_while_its_broker_waits() {
     budget::take(4, 200);
     let net = "127.0.164";
@@ -172,5 +149,28 @@ mod variants {
         // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
         power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);
         survivors::the_fullest_one_leads(&mut bed, net);
+    }
+
+    #[test]
+    fn combined_nodes_of_a_static_quorum_lose_nothing_if_one_or_two_machines_are_replaced() {
+        budget::take(4, 200);
+        let net = "127.0.163";
+        let mut bed = kraft_bed(net, 3, KAFKA_4, "combined = true");
+        let orders = filled(&mut bed, net);
+        bed.cut_power(None);
+        empty(&bed, 3, &MACHINE);
+        bed.nodes().rev().for_each(|n| bed.start(n));
+        follow_advice(&bed);
+        orders.assert_replicated(200);
+
+        // The survivor has no quorum without the vote of the first empty node, which it takes for the leader if possible.
+        // It is the last to start, by a moment.
+        let leads = |n: usize| bed.status(n)["services"]["controller"]["role"] == "leader";
+        let order = if leads(1) { [1, 2, 3] } else { [2, 3, 1] };
+        bed.cut_power(None);
+        order[..2].iter().for_each(|n| empty(&bed, *n, &MACHINE));
+        order.into_iter().for_each(|n| bed.start(n));
+        follow_advice(&bed);
+        orders.assert_replicated(200);
     }
 }
