@@ -50,6 +50,13 @@ pub(super) fn properties(config: &Config) -> Properties {
     file.set_default("4lw.commands.whitelist", "srvr,ruok,mntr,isro", why);
     // A single server is not an ensemble: without server lines ZooKeeper runs standalone, and `srvr` reports that mode.
     if members.len() > 1 {
+        if members.iter().filter(|member| member.votes).count() == 1 {
+            file.set_default(
+                "standaloneEnabled",
+                "false",
+                "otherwise ZooKeeper refuses observers beside a single voter",
+            );
+        }
         for member in members {
             let why = format!("[[node]] {}, [zookeeper] peer_port and election_port", member.name);
             file.own(&format!("server.{}", member.my_id), config.server_line(member), why);
