@@ -17,6 +17,7 @@ pub mod model;
 pub mod plan;
 pub mod recovery;
 pub mod report;
+pub mod restore;
 pub mod supervisor;
 pub mod takeover;
 pub mod upgrade;

@@ -39,6 +39,7 @@ const FOLDERS: &[&str] = &[
     "membership/moves",
     "membership",
     "apply",
+    "restore",
     "inspection",
     "setup",
     "takeover",
@@ -342,7 +343,7 @@ fn core_has_no_library_with_effects_and_the_simulation_has_only_core() {
         Vec::from_iter(manifest["dependencies"].as_table().expect("a table").keys().cloned())
     };
     let of_core = dependencies(include_str!("../../core/Cargo.toml"));
-    assert_eq!(of_core, ["base64", "serde", "serde_json", "thiserror", "toml"]);
+    assert_eq!(of_core, ["adler2", "base64", "serde", "serde_json", "thiserror", "toml"]);
     assert_eq!(dependencies(include_str!("../sim/Cargo.toml")), ["kafka-node-core"]);
 }
 

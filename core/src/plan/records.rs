@@ -42,21 +42,35 @@ impl Voter {
 
 /// The content of [`FIRST_SNAPSHOT`], as `kafka-storage.sh format --initial-controllers` writes it.
 pub fn first_snapshot(voters: &[Voter]) -> Vec<u8> {
+    let (no_time, dynamic) = ([0; 8], [0, 1]);
+    let records = [
+        control(SNAPSHOT_HEADER, &no_time),
+        control(KRAFT_VERSION, &dynamic),
+        voters_record(voters),
+        control(SNAPSHOT_FOOTER, &[]),
+    ];
+    (0..).zip(records).flat_map(|(offset, record)| batch(offset, &[record])).collect()
+}
+
+/// The control record that makes `voters` those of a dynamic quorum.
+pub(crate) fn voters_record(voters: &[Voter]) -> (Option<u8>, Vec<u8>) {
     // Each voter supports kraft.version 0 to 1; neither that range nor the voter has tagged fields.
     let each = voters.iter().flat_map(|voter| [&voter.encoded()[..], &[0, 0, 0, 1, 0, 0]].concat());
-    let voters = unsigned(voters.len() + 1).into_iter().chain(each).collect();
-    let (no_time, dynamic) = (vec![0; 8], vec![0, 1]);
-    let records =
-        [(SNAPSHOT_HEADER, no_time), (KRAFT_VERSION, dynamic), (KRAFT_VOTERS, voters), (SNAPSHOT_FOOTER, vec![])];
-    // Each value begins with its version, 0, and ends without tagged fields.
-    let batches = (0..)
-        .zip(records)
-        .map(|(offset, (kind, fields))| batch(offset, &[(Some(kind), [&[0, 0], &fields[..], &[0]].concat())]));
-    batches.flatten().collect()
+    control(KRAFT_VOTERS, &Vec::from_iter(unsigned(voters.len() + 1).into_iter().chain(each)))
+}
+
+/// The value begins with its version, 0, and ends without tagged fields.
+fn control(kind: u8, fields: &[u8]) -> (Option<u8>, Vec<u8>) {
+    (Some(kind), [&[0, 0], fields, &[0]].concat())
 }
 
 /// One batch that begins at `offset`. Each record is its type, if it is a control record, and its value.
 pub(super) fn batch(offset: i64, records: &[(Option<u8>, Vec<u8>)]) -> Vec<u8> {
+    batch_in(offset, 0, 0, records)
+}
+
+/// The same with a leader epoch, and a time in milliseconds since 1970.
+pub(crate) fn batch_in(offset: i64, epoch: i32, time: i64, records: &[(Option<u8>, Vec<u8>)]) -> Vec<u8> {
     let mut encoded = Vec::new();
     for (delta, (control, value)) in records.iter().enumerate() {
         // The key of a control record is its version and its type; other records have none.
@@ -68,9 +82,9 @@ pub(super) fn batch(offset: i64, records: &[(Option<u8>, Vec<u8>)]) -> Vec<u8> {
     let (count, last) = (records.len() as i32, records.len() as i32 - 1);
     let none = [0xff; 14]; // no producer, its epoch and its first sequence
     let is_control = records.iter().any(|(control, _)| control.is_some());
-    let (attributes, times) = ([0, if is_control { 0x20 } else { 0 }], [0; 16]);
+    let (attributes, times) = ([0, if is_control { 0x20 } else { 0 }], [time.to_be_bytes(); 2].concat());
     let body = [&attributes[..], &last.to_be_bytes(), &times, &none, &count.to_be_bytes(), &encoded].concat();
-    let (epoch, magic) = ([0; 4], [2]);
+    let (epoch, magic) = (epoch.to_be_bytes(), [2]);
     let length = (epoch.len() + magic.len() + 4 + body.len()) as i32;
     [&offset.to_be_bytes()[..], &length.to_be_bytes(), &epoch, &magic, &crc32c(&body).to_be_bytes(), &body].concat()
 }
