@@ -78,7 +78,7 @@ done
 if [ "$1" -eq 1 ]; then
     # journald reads the limits that the package brings at its start alone. Every service's output outlives that start.
     systemctl --no-block try-restart systemd-journald.service >/dev/null 2>&1 || :
-    systemctl --no-reload preset kafka-node.service kafka-node-reboot.path kafka-node-reboot.timer >/dev/null 2>&1 || :
+    systemctl --no-reload preset kafka-node.service kafka-node-reboot.path kafka-node-reboot.timer kafka-node-backup.timer >/dev/null 2>&1 || :
     # firewalld is not reloaded: a reload closes every port that was opened at runtime only. "kafka-node setup" opens the ports.
 fi
 exit 0
@@ -95,7 +95,7 @@ set -- $(systemctl --version 2>/dev/null)
 [ "$1" -eq 0 ] || exit 0
 stop() { systemctl stop "$@"; }
 #INCLUDE remove.sh
-systemctl --no-reload disable kafka-node.service kafka-node-reboot.path kafka-node-reboot.timer >/dev/null 2>&1 || :
+systemctl --no-reload disable kafka-node.service kafka-node-reboot.path kafka-node-reboot.timer kafka-node-backup.timer >/dev/null 2>&1 || :
 exit 0
 
 %postun

@@ -27,6 +27,7 @@ pub mod machine;
 pub mod membership;
 pub mod recovery;
 pub mod report;
+pub mod restore;
 pub mod runtime;
 pub mod security;
 pub mod setup;

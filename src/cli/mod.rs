@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 mod apply;
+mod backup;
 mod can_reboot;
 mod cert;
 pub mod check;
@@ -348,18 +349,31 @@ Exit codes:
   75  interrupted, and the upgrade continues; with --dry-run: the nodes need a setup first;
       or refused briefly, while a return to ZooKeeper stops the controllers")]
     Upgrade(upgrade::UpgradeArgs),
-    /// Give partitions without a leader their fullest replica
+    /// Bring back a lost quorum, and give partitions without a leader their fullest replica
     ///
-    /// Works on any node, while there is a quorum and a broker runs. For each partition it shows what every replica
-    /// has and what is lost, and asks for confirmation. It passes over no replica that it cannot read, unless --lost
-    /// names its node. Records that a replica will truncate are first copied to [paths] state_dir on this node.
+    /// Needs root. It shows what is left and what is lost, and asks for confirmation. If --lost gives up most of the
+    /// quorum, the member of this node restarts with the newest copy of the metadata, and needs no other one. Then, or on
+    /// any node while there is a quorum, it elects the leaders. It passes over no copy that it cannot read, unless --lost
+    /// names its node. What it replaces or Kafka will truncate is first copied to [paths] state_dir on this node.
     #[command(after_help = "\
 Exit codes:
-  0   every partition has a leader; with --dry-run: every one would get one
-  1   a partition stays without a leader, or a request failed
-  2   --lost names no broker; or no terminal to ask for confirmation, and no --yes
-  69  there is no quorum, or no broker responds")]
+  0   every partition has a leader; with --dry-run: the quorum can be brought back,
+      or every partition would get a leader
+  1   refused, a partition stays without a leader, or a request failed
+  2   --lost names no node; or no terminal to ask for confirmation, and no --yes
+  69  there is no quorum although it is not lost, or no broker responds
+  75  begun, but not done yet; run the same command again")]
     Recover(recover::RecoverArgs),
+    /// Write this node's metadata and configuration to a file
+    ///
+    /// Needs root; the node may run or not. The file is a tar archive that only its owner can read, because it has
+    /// passwords and keys. Records of topics are not in it. It replaces only an earlier backup of this node, and none that
+    /// has newer metadata.
+    #[command(after_help = "\
+Exit codes:
+  0   written
+  1   not written, or a file of the configuration could not be read")]
+    Backup(backup::BackupArgs),
     /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
     #[command(hide = true)]
     UpgradeWork,
@@ -479,6 +493,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Apply(args) => with_running(&line.source, |config| apply::apply(&config, &args)),
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::Recover(args) => with_running(&line.source, |config| recover::recover(&config, &args)),
+        Command::Backup(args) => with_running(&line.source, |config| backup::backup(&config, &args)),
         Command::UpgradeWork => {
             with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork { due: None }))
         }

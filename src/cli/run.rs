@@ -21,6 +21,7 @@ use crate::membership::left;
 use crate::model::Priority;
 use crate::plan::Plan;
 use crate::report::ask;
+use crate::restore::install::{self, Outcome};
 use crate::runtime::child::{ask_in_child, change_by_cluster, release_by_cluster};
 use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
 use crate::security::providers;
@@ -62,6 +63,7 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
         print_remark(Priority::Warning, left::HAS_LEFT);
         return Err(Exit::StayDown);
     }
+    config = with_recovery(source, config)?;
     // Without its login the node would learn nothing from the cluster, and store that. The examination refuses it.
     if config.require_credentials().is_ok() {
         config = with_release(source, with_phase(source, config)?)?;
@@ -80,6 +82,28 @@ fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
         service.environment.push((NODE_TAG.to_owned(), source.tag()));
     }
     Ok((plan, lock))
+}
+
+/// Carries out the order of `kafka-node recover`, if there is one.
+fn with_recovery(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
+    match install::carry_out(&config) {
+        Ok(None) => Ok(config),
+        Ok(Some(Outcome::Installed)) => {
+            print_remark(
+                Priority::Warning,
+                "this node's member begins a new quorum, as kafka-node recover has ordered",
+            );
+            load(source)
+        }
+        Ok(Some(Outcome::Dropped(why))) => {
+            print_remark(
+                Priority::Error,
+                &format!("kafka-node recover has ordered a new quorum, which is not begun: {why}"),
+            );
+            Ok(config)
+        }
+        Err(error) => Err(fail(Exit::TryLater, &format!("cannot continue what kafka-node recover has begun: {error}"))),
+    }
 }
 
 /// Stores the phase of securing in which a new machine begins.

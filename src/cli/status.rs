@@ -95,10 +95,16 @@ pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
             let ask =
                 || node.config.as_ref().map(|config| clocks(as_running(config), CLOCKS_LIMIT)).unwrap_or_default();
             let warnings: String = warnings().iter().map(Finding::to_string).collect();
-            as_reasons(report, SystemTime::now(), Colours::of_stdout()) + &clock_lines(report, ask) + &warnings
+            let reasons = as_reasons(report, SystemTime::now(), Colours::of_stdout());
+            reasons + &recovery_hint(node, report).unwrap_or_default() + &clock_lines(report, ask) + &warnings
         }
     };
     read(&node.runtime_dir, &render).print()
+}
+
+fn recovery_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
+    report.waiting_for.iter().find(|waiting| waiting.code == "quorum")?;
+    super::recover::hint(as_running(node.config.as_ref()?))
 }
 
 /// Only a ready node asks for the clocks: otherwise its cluster would probably only delay the answer.

@@ -32,7 +32,7 @@ const KEPT: [&str; 4] = ["-D", "--add-", "--module-path", "-Xbootclasspath"];
 const WITH_EFFECTS: [&str; 2] = ["log", "management"];
 /// A path below which nothing can exist, so the service touches no data.
 const NOWHERE: &str = "/dev/null/none";
-const PIPE: &str = "/dev/stdin";
+pub(crate) const PIPE: &str = "/dev/stdin";
 /// Errors after which all values were accepted: ZooKeeper's port is no number, or a data directory is not there.
 const ACCEPTED: [&str; 3] = ["For input string: \"nowhere\"", "meta.properties", "myid file is missing"];
 /// Errors about a value.
@@ -130,7 +130,8 @@ pub fn documented(html: &str) -> BTreeSet<String> {
     anchors.map(|anchor| anchor.strip_prefix("brokerconfigs_").unwrap_or(anchor).to_owned()).collect()
 }
 
-fn java(
+/// Runs a main class with the Java and the jars of `service`, but without its ports and log files. Blocks.
+pub(crate) fn java(
     service: &ServiceSpec,
     option: Option<&str>,
     args: &[&str],

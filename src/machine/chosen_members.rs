@@ -20,6 +20,9 @@ pub struct ChosenMembers {
     members: Vec<String>,
     /// The nodes with `leaves` that are no members any more. They stay out after other edits of the files too.
     removed: Vec<String>,
+    /// `kafka-node recover` has given up the other servers, so `members` count for any files until `apply` adds one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_recovered: bool,
 }
 
 pub fn file(config: &Config) -> PathBuf {
@@ -43,12 +46,19 @@ impl ChosenMembers {
             files: files.fingerprint.clone(),
             members: members.iter().map(NodeName::to_string).collect(),
             removed: removed.map(|node| node.name.to_string()).collect(),
+            is_recovered: false,
         }
+    }
+
+    /// The record of this node as the only member.
+    pub fn after_recovery(files: &Config) -> ChosenMembers {
+        let alone = ChosenMembers::new(files, std::slice::from_ref(&files.this_node().name));
+        ChosenMembers { is_recovered: true, ..alone }
     }
 
     /// `None` if the record says nothing about these files.
     fn members(&self, files: &Config) -> Option<Vec<NodeName>> {
-        if self.files == files.fingerprint {
+        if self.is_recovered || self.files == files.fingerprint {
             return Some(self.members.iter().map(NodeName::new).collect());
         }
         let is_removed = |node: &&Node| node.leaves && self.removed.iter().any(|name| name == node.name.as_str());

@@ -350,6 +350,21 @@ pub fn become_owner_of(directory: &Path) -> io::Result<()> {
     Ok(setuid(owner)?)
 }
 
+/// Runs `work` with the rights that the owner of `directory` has on files, if this process runs as root. Those of the
+/// other threads do not change.
+pub fn as_owner_of<T: Send>(directory: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    let meta = fs::metadata(directory)?;
+    let switched = || {
+        if geteuid().is_root() {
+            nix::unistd::setfsgid(Gid::from_raw(meta.gid()));
+            nix::unistd::setfsuid(Uid::from_raw(meta.uid()));
+        }
+        work()
+    };
+    let joined = std::thread::scope(|scope| scope.spawn(switched).join());
+    joined.unwrap_or_else(|_| Err(io::Error::other("a thread has failed")))
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

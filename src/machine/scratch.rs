@@ -29,6 +29,6 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0); // it has no secrets
+        let _ = fs::remove_dir_all(&self.0); // only this user can read what is left
     }
 }

@@ -167,6 +167,13 @@ impl StartGuard {
     }
 }
 
+/// This node's controller has the newest copy now, so its broker need not wait for a quorum that has. Blocks.
+pub(crate) fn forget_older_quorum(config: &Config) {
+    let mut guard = StartGuard::default();
+    let known = guard.known(config);
+    guard.learn(config, Known { has_raised_alarm: false, has_seen_older: false, ..known });
+}
+
 /// Whether Kafka has exited because the quorum is behind its copy of the metadata.
 pub(crate) fn is_alarm(cause: &ExitCause) -> bool {
     matches!(cause, ExitCause::Known { signature, .. } if signature.code == Signature::METADATA_TRUNCATION)

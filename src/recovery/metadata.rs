@@ -58,14 +58,15 @@ fn from_snapshot(end: i64, bytes: Bytes) -> Result<MetadataCopy, String> {
 }
 
 /// The whole batches at the beginning of `bytes`.
-pub(super) fn batches(mut bytes: Bytes) -> impl Iterator<Item = (BatchHeader, Bytes)> {
+pub(crate) fn batches(mut bytes: Bytes) -> impl Iterator<Item = (BatchHeader, Bytes)> {
     std::iter::from_fn(move || {
         let header = BatchHeader::parse(&bytes).filter(|header| header.bytes as usize <= bytes.len())?;
         Some((header, bytes.split_to(header.bytes as usize)))
     })
 }
 
-fn values(mut batch: Bytes) -> Result<Vec<Bytes>, String> {
+/// The values of the records in a batch that is no control batch. Fails if its checksum is wrong.
+pub(crate) fn values(mut batch: Bytes) -> Result<Vec<Bytes>, String> {
     let set =
         RecordBatchDecoder::decode(&mut batch).map_err(|error| format!("the metadata log is damaged: {error}"))?;
     Ok(set.records.into_iter().filter(|record| !record.control).filter_map(|record| record.value).collect())

@@ -54,6 +54,11 @@ pub(super) async fn ask(config: &Config, brokers: &BTreeSet<BrokerId>, limit: Du
     in_parallel(questions).await.into_iter().flatten().collect()
 }
 
+/// Those of `brokers` that run.
+pub(crate) async fn running(config: &Config, brokers: &BTreeSet<BrokerId>, limit: Duration) -> BTreeSet<BrokerId> {
+    ask(config, brokers, limit).await.into_iter().filter(|(_, peer)| peer.runs()).map(|(broker, _)| broker).collect()
+}
+
 async fn ask_one(node: &Node, client: Option<BrokerClient>, limit: Duration) -> Peer {
     let mut denial = "kafka-node can log in only to the broker of its own node".to_owned();
     if let Some(mut client) = client {

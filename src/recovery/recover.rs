@@ -293,6 +293,19 @@ impl<'a> Cluster<'a> {
         Ok(leaders)
     }
 
+    /// The same, if the cluster lists exactly the brokers that run. After the loss of a quorum it lists the lost ones.
+    pub(crate) async fn settled_leaders(&mut self) -> Result<BTreeMap<PartitionId, BrokerId>, String> {
+        let listed = self.metadata(Some(&[])).await?.brokers;
+        for (broker, peer) in &self.peers {
+            match (peer.runs(), listed.contains_key(broker)) {
+                (true, false) => return Err(format!("{} has not registered yet", node_name(self.config, *broker))),
+                (false, true) => return Err(format!("the cluster still lists {}", node_name(self.config, *broker))),
+                (true, true) | (false, false) => {}
+            }
+        }
+        self.leaders().await
+    }
+
     /// Waits until the metadata shows `is_done` for all `partitions`.
     async fn await_all(
         &mut self,

@@ -57,7 +57,7 @@ pub(super) fn log_end(directory: &Path) -> io::Result<LogEnd> {
 }
 
 /// Passes each batch that ends after `offset` to `take`, in the order of the log, until that returns `false`.
-pub(super) fn read_from(
+pub(crate) fn read_from(
     directory: &Path,
     offset: i64,
     mut take: impl FnMut(BatchHeader, Vec<u8>) -> io::Result<bool>,
@@ -122,7 +122,7 @@ impl Batches {
             return if is_unwritten {
                 Ok(None)
             } else {
-                Err(io::Error::other("a batch is damaged, or in an old format"))
+                Err(io::Error::new(io::ErrorKind::InvalidData, "a batch is damaged, or in an old format"))
             };
         };
         let Some(left) = self.left.checked_sub(header.bytes.into()) else { return Ok(None) };

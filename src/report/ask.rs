@@ -2,7 +2,7 @@
 //! commands such as `status` and `stop` are the clients. A client sends one line of JSON and receives one line.
 //!
 //! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`,
-//! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}`, `{"verb":"read"}`
+//! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}`, `{"verb":"restart-member"}`, `{"verb":"read"}`
 //! or `{"verb":"watchdog","switch":"node-on"}`. The answer contains
 //! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on
 //! the file's mode alone: the kernel tells it the user and group of the client.
@@ -65,6 +65,8 @@ pub enum ControlRequest {
     Reboot(oneshot::Sender<SafetyOutcome>),
     /// Restart only the ZooKeeper server, without a safety check.
     RestartZooKeeper(oneshot::Sender<()>),
+    /// Stop the quorum member without a safety check, and restart the program.
+    RestartMember(oneshot::Sender<()>),
     /// Read the shared documents now.
     ReadDocuments(oneshot::Sender<()>),
     /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
@@ -77,7 +79,7 @@ struct Request {
     /// The protocol version of the client.
     #[serde(default = "version")]
     version: u32,
-    /// `status`, `stop`, `reboot`, `restart-zookeeper`, `read` or `watchdog`.
+    /// `status`, `stop`, `reboot`, `restart-zookeeper`, `restart-member`, `read` or `watchdog`.
     verb: String,
     /// With `stop`: skip the safety check and all waits.
     #[serde(default)]
@@ -300,6 +302,11 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             send_to_loop(requests, TALK_LIMIT, ControlRequest::RestartZooKeeper).await?;
             Ok(Reply::Stopping(true))
         }
+        "restart-member" => {
+            may(uid, "restart the quorum member")?;
+            send_to_loop(requests, TALK_LIMIT, ControlRequest::RestartMember).await?;
+            Ok(Reply::Stopping(true))
+        }
         "read" => {
             send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await?;
             Ok(Reply::Stopping(false))
@@ -405,6 +412,12 @@ pub fn restart_zookeeper(runtime_dir: &Path) -> Result<(), ControlError> {
     ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
 }
 
+/// Requests that the supervisor stops its quorum member and restarts. When this function returns, the stop has begun.
+pub fn restart_member(runtime_dir: &Path) -> Result<(), ControlError> {
+    let request = Request::new("restart-member");
+    ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
+}
+
 /// Lets the supervisor read the shared documents now.
 pub fn read_documents(runtime_dir: &Path) -> Result<(), ControlError> {
     ask(runtime_dir, Request::new("read"), STEP_LIMIT, |_| Some(()))
@@ -499,9 +512,9 @@ mod tests {
             tokio::spawn(async move {
                 while let Some(asked) = asked.recv().await {
                     match asked {
-                        ControlRequest::RestartZooKeeper(answer) | ControlRequest::ReadDocuments(answer) => {
-                            drop(answer)
-                        }
+                        ControlRequest::RestartZooKeeper(answer)
+                        | ControlRequest::RestartMember(answer)
+                        | ControlRequest::ReadDocuments(answer) => drop(answer),
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
                         ControlRequest::Watchdog(_, answer) => drop(answer),
                         ControlRequest::Reboot(answer) => drop(answer.send(SafetyOutcome::Allowed(Vec::new()))),

@@ -21,7 +21,7 @@ const PROGRAMS: [&str; 2] = ["/usr/bin/kafka-node", "/usr/local/bin/kafka-node"]
 const WRITTEN: &str = "# Written by kafka-node setup, which replaces this file when the program changes.\n";
 /// The files without which a node does not work well; the unit is first.
 const ESSENTIAL: [&str; 4] = [FILES[0].0, FILES[1].0, FILES[2].0, FILES[3].0];
-const FILES: [(&str, &str); 12] = [
+const FILES: [(&str, &str); 14] = [
     ("systemd/system/kafka-node.service", include_str!("../../units/kafka-node.service")),
     ("tmpfiles.d/kafka-node.conf", include_str!("../../units/kafka-node.tmpfiles")),
     ("sysctl.d/00-kafka-node.conf", include_str!("../../config/kafka-node-maps.sysctl")),
@@ -30,6 +30,8 @@ const FILES: [(&str, &str); 12] = [
     ("systemd/system/kafka-node-reboot.service", include_str!("../../units/kafka-node-reboot.service")),
     ("systemd/system/kafka-node-reboot.path", include_str!("../../units/kafka-node-reboot.path")),
     ("systemd/system/kafka-node-reboot.timer", include_str!("../../units/kafka-node-reboot.timer")),
+    ("systemd/system/kafka-node-backup.service", include_str!("../../units/kafka-node-backup.service")),
+    ("systemd/system/kafka-node-backup.timer", include_str!("../../units/kafka-node-backup.timer")),
     ("systemd/system/kafka-node-reload.service", include_str!("../../units/kafka-node-reload.service")),
     ("systemd/system/kafka-node-reload.path", include_str!("../../units/kafka-node-reload.path")),
     ("systemd/system/kafka-node-setup.socket", include_str!("../../units/kafka-node-setup.socket")),

@@ -6,10 +6,12 @@ use std::path::Path;
 /// The part of the service's unit that only later versions of systemd read.
 const LATER: &str = "systemd-231.conf";
 /// The units in addition to that of the service.
-const BESIDE: [&str; 7] = [
+const BESIDE: [&str; 9] = [
     "kafka-node-reboot.service",
     "kafka-node-reboot.path",
     "kafka-node-reboot.timer",
+    "kafka-node-backup.service",
+    "kafka-node-backup.timer",
     "kafka-node-setup.socket",
     "kafka-node-setup@.service",
     "kafka-node-reload.path",
@@ -63,6 +65,7 @@ const KNOWN_TO_219: &[Allowed] = &[
     service("StandardError", 0, "journal"),
     service("Type", 0, "notify; oneshot"),
     service("NotifyAccess", 0, "main"),
+    service("ExecStartPre", 0, "the same as ExecStart"),
     service("ExecStart", 0, "without a prefix, or with -"),
     service("ExecReload", 0, "with $MAINPID"),
     service("ExecStopPost", 0, "runs after a crash too; the sweep has a mark of its own of an intended stop"),

@@ -120,7 +120,12 @@ fn limits_are_said_as_every_version_reads_them() {
     assert_eq!(settings("config/kafka-node-maps.sysctl"), ["vm.max_map_count = 1048576"]);
     assert_eq!(
         settings("config/kafka-node.preset"),
-        ["disable kafka-node.service", "disable kafka-node-reboot.timer", "disable kafka-node-reboot.path"]
+        [
+            "disable kafka-node.service",
+            "disable kafka-node-reboot.timer",
+            "disable kafka-node-reboot.path",
+            "disable kafka-node-backup.timer"
+        ]
     );
 }
 

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::{PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, fchown, symlink};
 use std::time::Duration;
 
 use kafka_node::checks::Weight;
 use kafka_node::checks::survey::{HostAccess, closed_configuration};
 use kafka_node::client::connection::connector::Connector;
 use kafka_node::inspection::node::examine;
-use kafka_node::machine::host::HostRoot;
+use kafka_node::machine::host::{HostRoot, as_owner_of};
 use kafka_node::machine::programs::SystemPrograms;
 
 use crate::builder::read;
@@ -74,4 +74,18 @@ fn a_configuration_that_the_service_cannot_read_is_refused() {
     };
     let expected = [Some(Weight::Refuse), Some(Weight::Refuse), Some(Weight::Warn), None];
     assert_eq!([[0o755, 0o600], [0o700, 0o644], [0o755, 0o640], [0o755, 0o644]].map(weight), expected);
+}
+
+#[test]
+fn root_writes_into_the_directory_of_a_user_only_with_that_user_s_rights() {
+    let (of_user, of_root) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    chown(&of_user, Some(65534), Some(65534)).expect("root");
+    symlink(&of_root, of_user.path().join("planted")).expect("a link");
+    let write = |name: &str| {
+        let path = of_user.path().join(name);
+        as_owner_of(of_user.path(), || fs::write(&path, "").and_then(|()| path.metadata()))
+    };
+    assert_eq!(write("order").map(|it| (it.uid(), it.gid())).expect("written"), (65534, 65534));
+    assert_eq!(write("planted/order").map(drop).map_err(|it| it.kind()), Err(std::io::ErrorKind::PermissionDenied));
+    fs::write(of_root.path().join("afterwards"), "").expect("this thread is still root");
 }

@@ -7,7 +7,7 @@ active | activating | deactivating | reloading)
     exit 1
     ;;
 esac
-stop kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path kafka-node-setup.socket >/dev/null 2>&1 || :
+stop kafka-node-backup.timer kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path kafka-node-setup.socket >/dev/null 2>&1 || :
 # A zone that names an unknown service is an error at firewalld's next start. A service that is described in /etc stays.
 if firewall-cmd --state >/dev/null 2>&1; then
     for service in kafka zookeeper; do

@@ -274,6 +274,8 @@ pub enum SignalReason {
     Roll,
     #[error("all ZooKeeper servers restart together, because kafka-node apply adds or removes one")]
     Members,
+    #[error("kafka-node recover begins a new quorum with this member")]
+    Recovery,
     #[error("the JVM has run only its controller, and now the broker may start too")]
     BrokerReleased,
     /// A reason for SIGTERM or SIGKILL.
@@ -310,6 +312,7 @@ impl SignalReason {
             SignalReason::Migration => "migration",
             SignalReason::Roll => "roll-restart",
             SignalReason::Members => "members",
+            SignalReason::Recovery => "recover",
             SignalReason::BrokerReleased => "broker-released",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",

@@ -91,6 +91,8 @@ pub enum Event {
     Reboot,
     /// The ZooKeeper server must restart at once, together with the others, because the members change.
     RestartZooKeeper,
+    /// The quorum member must stop and the program restart in place, which carries out an order of `kafka-node recover`.
+    RestartMember,
     /// The node must stop. A second request skips all waits.
     Stop { cause: StopCause },
 }

@@ -241,6 +241,7 @@ impl Supervisor {
             Event::Former { role, failure, is_on_trial } => self.handle_former(role, failure, is_on_trial),
             Event::Reboot => self.handle_reboot(now),
             Event::RestartZooKeeper => self.restart_zookeeper(now),
+            Event::RestartMember => self.restart_member(now),
             Event::Stop { cause } => self.handle_stop(now, cause),
         }
         self.advance(now);

@@ -46,6 +46,8 @@ pub(super) struct Stop {
     pub(super) since: Moment,
     /// A second stop request arrived: skip all waits.
     no_waits: bool,
+    /// `kafka-node recover` has requested the restart.
+    is_recovery: bool,
     /// The delay of Kafka's stop was announced.
     delay_announced: bool,
     /// The supervisor has logged that ZooKeeper keeps running for brokers of other nodes.
@@ -120,10 +122,16 @@ impl Supervisor {
 
     /// Begins the stop itself, after all checks.
     pub(super) fn begin_stop(&mut self, now: Moment, after: After) {
-        let quorum = Quorum::There;
-        let (no_waits, delay_announced, stay_announced, finished) = (false, false, false, None);
-        self.leaving =
-            Leaving::Stopping(Stop { after, since: now, no_waits, delay_announced, stay_announced, quorum, finished });
+        self.leaving = Leaving::Stopping(Stop {
+            after,
+            since: now,
+            no_waits: false,
+            is_recovery: false,
+            delay_announced: false,
+            stay_announced: false,
+            quorum: Quorum::There,
+            finished: None,
+        });
         self.enter(now, NodeState::Stopping);
     }
 
@@ -186,6 +194,9 @@ impl Supervisor {
     }
 
     fn signal_reason(&self) -> SignalReason {
+        if self.leaving.stop().is_some_and(|stop| stop.is_recovery && matches!(stop.after, After::Restart(_))) {
+            return SignalReason::Recovery;
+        }
         let keeps_one = self.jvms.iter().any(|service| !service.is_down() && self.keeps(service.role()));
         if keeps_one { SignalReason::Roll } else { SignalReason::Stop }
     }
@@ -260,6 +271,18 @@ impl Supervisor {
         if self.leaving.stop().is_none() && server.live().is_some() {
             server.restarts_on_request = true;
             server.terminate(now, SignalReason::Members, grace, &mut self.out);
+        }
+    }
+
+    /// Stops the JVM with the quorum member and restarts the program, unless the node stops. There is no safety check,
+    /// because there is no quorum. A broker in a JVM of its own keeps running.
+    pub(super) fn restart_member(&mut self, now: Moment) {
+        if self.is_stopping() {
+            return;
+        }
+        self.begin_stop(now, After::Restart(vec![self.jvms.quorum()]));
+        if let Some(stop) = self.leaving.stop_mut() {
+            stop.is_recovery = true;
         }
     }
 

@@ -9,7 +9,7 @@ use clap::error::{ContextKind, ContextValue, Error};
 /// The commands by purpose, in the order of `--help` and of the manual.
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot"]),
-    ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "recover"]),
+    ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover"]),
     ("Install", &["init", "setup", "cert", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep", "warm"]),
 ];
@@ -64,8 +64,10 @@ watchdog
 watchdog off --cluster --for 2h --because "load test"
 watchdog on --cluster
 watchdog status --json
+backup /var/backups/kafka-node/backup.tar
 recover --dry-run
 recover --lost kafkanode1
+recover --lost kafkanode2 --lost kafkanode3
 init kafkanode1 kafkanode2 kafkanode3
 setup --kafka 4.4.0
 setup --kafka kafka_2.13-3.9.1.tgz

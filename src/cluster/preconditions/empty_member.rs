@@ -42,6 +42,8 @@ use crate::recovery::stand_in::{StandIn, exchange};
 use crate::recovery::survey::{Inquire, Inquiry};
 use crate::recovery::witnesses::contradicting;
 
+use super::left_out;
+
 /// The two answers of a waiting member, and the message that a new cluster starts. Nodes of all versions share them.
 /// In a dynamic quorum an answer is followed by the id of the member's directory.
 const NEW: &[u8] = b"kafka-node: new\n";
@@ -103,7 +105,8 @@ impl EmptyMember {
             return Ok(Admission::Start);
         }
         let Some(mut own) = own_state(plan, role) else {
-            return Ok(match only_voter(plan, role, inquire) {
+            let left_out = left_out::hold(config, role).map(Admission::Wait);
+            return Ok(match left_out.unwrap_or_else(|| with_data_or_alone(plan, role, inquire)) {
                 Admission::Wait(_) if fs::remove_file(consent).is_ok() => Admission::Start,
                 admission => admission,
             });
@@ -159,8 +162,8 @@ impl EmptyMember {
     }
 }
 
-/// Decides for a member that needs no other one. The only voter makes a quorum of whatever it has.
-fn only_voter(plan: &Plan, role: Role, inquire: Inquire) -> Admission {
+/// Decides for a member that has data, or needs no other one. The only voter makes a quorum of whatever it has.
+fn with_data_or_alone(plan: &Plan, role: Role, inquire: Inquire) -> Admission {
     let config = plan.config_of(role);
     if !keeps_metadata(plan, role) || !config.this_node().votes || voters(config, role).count() != 1 {
         return Admission::Start;
@@ -195,7 +198,12 @@ pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Findi
         return without_quorum(plan.config_of(role), role, finding);
     }
     let Some(own) = own_state(plan, role) else {
-        return if let Admission::Wait(finding) = only_voter(plan, role, inquire) { Some(finding) } else { None };
+        return left_out::finding(plan.config_of(role), role).or_else(|| {
+            match with_data_or_alone(plan, role, inquire) {
+                Admission::Wait(finding) => Some(finding),
+                Admission::Start | Admission::NewCluster => None,
+            }
+        });
     };
     let config = plan.config_of(role);
     let mut survey = survey(config, role, (own, None), is_unformatted(config) && !was_static(config));
@@ -345,6 +353,14 @@ fn survey(config: &Config, role: Role, own: Member, needs_no_leader: bool) -> Su
     let joins = config.is_dynamic(role) && needs_no_leader && may_have_quorum(&states);
     let finding = unseen_quorum(config, role, &states, &error);
     Survey { start: if joins { EmptyStart::Join } else { start }, finding, members, unseen: Some(error) }
+}
+
+/// What each other voter shows.
+pub(crate) async fn other_voters(config: &Config, role: Role) -> Vec<(NodeName, Voter)> {
+    let others = || voters(config, role).filter(|node| node.name != config.this_node().name);
+    let addresses: Vec<String> = others().map(|node| address(config, role, node)).collect();
+    let (members, _) = others_states(config, role, &addresses).await;
+    others().zip(members).map(|(node, (state, _))| (node.name.clone(), state)).collect()
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {

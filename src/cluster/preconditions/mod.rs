@@ -3,6 +3,7 @@
 
 pub(crate) mod empty_member;
 pub mod key_stores;
+mod left_out;
 pub mod logins;
 pub mod questions;
 pub mod removed_directories;

@@ -27,18 +27,26 @@ pub(crate) fn read(config: &Config) -> Option<DirectoryId> {
 /// Formats the directory of a controller without data, and returns its id. Kafka would choose one only at its start,
 /// but the members of a new cluster must know each other's ids before that. Blocks.
 pub(crate) fn format(plan: &Plan) -> Result<DirectoryId, String> {
-    let (config, service) = (&plan.config, plan.service(Role::Controller));
-    if let Some(id) = read(config) {
+    format_as(plan, DirectoryId::from_random(random().map_err(|failure| failure.to_string())?))
+}
+
+/// The same with this `id`, unless the directory has one. Blocks.
+pub(crate) fn format_as(plan: &Plan, id: DirectoryId) -> Result<DirectoryId, String> {
+    if let Some(id) = read(&plan.config) {
         return Ok(id);
     }
-    let mut files = service.map(|service| service.identity.clone()).unwrap_or_default();
-    files.retain(|file| file.path.parent() == Some(&config.controller.data_dir));
-    write_identity(&files).map_err(|failure| failure.to_string())?;
-    let (path, id) = (config.controller.data_dir.join(META), random().map_err(|failure| failure.to_string())?);
-    let id = DirectoryId::from_random(id);
+    identify(plan)?;
+    let path = plan.config.controller.data_dir.join(META);
     let append = |text: Vec<u8>| [text.trim_ascii_end(), format!("\n{KEY}={id}\n").as_bytes()].concat();
     let written = fs::read(&path).and_then(|text| write_whole(&path, &append(text), PLAIN_MODE, Durability::PowerCut));
     written.map(|()| id).map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// Writes the ids of the cluster and the node into the controller's directory, unless it has them. Blocks.
+pub(crate) fn identify(plan: &Plan) -> Result<(), String> {
+    let mut files = plan.service(Role::Controller).map(|service| service.identity.clone()).unwrap_or_default();
+    files.retain(|file| file.path.parent() == Some(&plan.config.controller.data_dir));
+    write_identity(&files).map_err(|failure| failure.to_string())
 }
 
 /// Writes the first voters: each controller of the configuration, with the id at the same index. Blocks.

@@ -39,6 +39,10 @@ impl Node {
                 self.handle_event(Event::RestartZooKeeper);
                 let _ = answer.send(());
             }
+            ControlRequest::RestartMember(answer) => {
+                self.handle_event(Event::RestartMember);
+                let _ = answer.send(());
+            }
             ControlRequest::ReadDocuments(answer) => {
                 self.supervisor.read_documents(self.reporter.clock.now());
                 let _ = answer.send(());

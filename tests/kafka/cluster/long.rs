@@ -13,6 +13,7 @@ mod last_release;
 mod loopback;
 mod losses;
 mod migration;
+mod recovery;
 mod refused;
 mod secured;
 mod secured_migration;

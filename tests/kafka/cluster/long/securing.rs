@@ -30,13 +30,13 @@ fn run(bed: &Bed, command: &str, succeeds: bool, wanted: &str) -> String {
     said
 }
 
-fn set_key(bed: &Bed) {
+pub fn set_key(bed: &Bed) {
     let text = format!("security = {{ enabled = true, bundle = '{}/{{node}}' }}", certs(bed).display());
     fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
     fs::write(bed.config().with_file_name("conf.d/security.toml"), text).expect("a drop-in");
 }
 
-fn create_bundles(bed: &Bed) {
+pub fn create_bundles(bed: &Bed) {
     run(bed, &format!("cert create --dir {}", certs(bed).display()), true, "kafkanode1");
 }
 

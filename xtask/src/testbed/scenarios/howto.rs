@@ -37,12 +37,13 @@ mv /data/kafka.old /data/kafka
 sed -i /disk2/d /etc/fstab
 rm -r /data/disk2
 systemctl start kafka-node";
-/// tar exits with 1 if ZooKeeper writes to a file meanwhile.
-const BACK_UP: &str = "tar -czf /root/zookeeper.tgz -C /data/zookeeper --exclude='*Epoch' version-2 || [ $? = 1 ]";
+const BACK_UP: &str = "kafka-node backup /root/backup.tar";
 const RESTORE: &str = "\
 cd /data/zookeeper
 mv version-2 version-2.old
-tar -xzf /mnt/share/zookeeper.tgz
+mkdir version-2
+tar -xf /mnt/share/backup.tar -C version-2 --strip-components 1 metadata
+chown -R --reference . version-2
 find /data/kafka -name leader-epoch-checkpoint -delete
 rm -r version-2.old";
 
@@ -101,7 +102,7 @@ pub fn restore(bed: &Bed<'_>) -> Result<String> {
     let (one, two) = (bed.node(1), bed.node(2));
     let mut load = bed.clients(PLAIN)?;
     script(two, BACK_UP)?;
-    install::share_file(bed, Path::new(&format!("/proc/{}/root/root/zookeeper.tgz", two.leader()?)))?;
+    install::share_file(bed, Path::new(&format!("/proc/{}/root/root/backup.tar", two.leader()?)))?;
     // A restart changes the leaders of partitions, so that the backup has older leader epochs.
     rolling::roll(bed, "restart")?;
     load.await_more(5 * bed.throughput as usize, bed.left())?;

@@ -32,7 +32,7 @@ fn servers(bed: &Bed, port: u16) -> Vec<String> {
     nodes.iter().filter(|node| node.roles.kafka).map(|node| format!("{}:{port}", node.address)).collect()
 }
 
-fn java() -> Command {
+pub fn java() -> Command {
     let mut java = Command::new(format!("{}/bin/java", provided(JAVA_17)));
     java.args(["-XX:TieredStopAtLevel=1", "-Xmx128m", "-cp"]).arg(provided("KAFKA_NODE_TEST_KAFKA_3_HOME") + "/libs/*");
     java

@@ -1,4 +1,4 @@
-//! `kafka-node recover`: shows the partitions without a leader and their replicas, asks, and lets `recovery::recover`
+//! The second half of `kafka-node recover`: shows the partitions without a leader and their replicas, asks, and lets `recovery::recover`
 //! elect the fullest ones.
 //!
 //! Effects: stdout and the terminal, the journal; this process continues as the owner of `state_dir`.
@@ -7,35 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
-use clap::Args;
 use serde_json::{Value, json};
 
 use crate::config::Config;
 use crate::machine::host::become_owner_of;
-use crate::model::{BrokerId, PartitionId, Role};
+use crate::model::{BrokerId, PartitionId};
 use crate::recovery::copies::{LogEnd, named, partition_name};
 use crate::recovery::election::{Choice, Survivor};
 use crate::recovery::kept::Tail;
 use crate::recovery::recover::{Case, Cluster, node_name};
 
-use super::Exit;
-use super::common::{Row, block_on, confirm, fail, log_change, print, print_error, signalled, table, user_and_node};
-
-#[derive(Clone, Debug, Args)]
-pub(super) struct RecoverArgs {
-    /// Give up the replicas that cannot be read on this node, by its name or broker id; can be repeated
-    #[arg(long, value_name = "NODE")]
-    lost: Vec<String>,
-    /// Show what would be done, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Print JSON; needs --dry-run or --yes
-    #[arg(long)]
-    json: bool,
-    /// Do not ask for confirmation
-    #[arg(long, short = 'y')]
-    yes: bool,
-}
+use super::{RecoverArgs, give_up};
+use crate::cli::Exit;
+use crate::cli::common::{Row, confirm, fail, log_change, print, print_error, signalled, table, user_and_node};
 
 /// What has happened after the confirmation.
 #[derive(Default)]
@@ -46,38 +30,17 @@ struct Outcome {
     errors: Vec<String>,
 }
 
-pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
-    if args.json && !args.dry_run && !args.yes {
-        return fail(Exit::Usage, "--json cannot ask for confirmation: add --dry-run or --yes");
-    }
-    match args.lost.iter().map(|name| broker_of(config, name)).collect() {
-        Ok(lost) => block_on(run(config, args, lost)),
-        Err(error) => fail(Exit::Usage, &error),
-    }
-}
-
-/// A broker whose entry was deleted has only its id.
-fn broker_of(config: &Config, name: &str) -> Result<BrokerId, String> {
-    let by_name = config.nodes_with(Role::Kafka).find(|node| node.name.as_str() == name).map(|node| node.broker);
-    by_name.or_else(|| name.parse().ok().map(BrokerId)).ok_or_else(|| {
-        let names: Vec<&str> = config.nodes_with(Role::Kafka).map(|node| node.name.as_str()).collect();
-        format!("--lost {name}: no node with a broker has this name; there are {}", names.join(", "))
-    })
-}
-
-async fn run(config: &Config, args: &RecoverArgs, lost: BTreeSet<BrokerId>) -> Exit {
+pub(super) async fn elect(config: &Config, args: &RecoverArgs, lost: BTreeSet<BrokerId>, fields: &mut Value) -> Exit {
     let (mut cluster, cases) = match survey(config, &lost).await {
         Ok(surveyed) => surveyed,
-        Err(error) => return fail(Exit::Unavailable, &error),
+        Err(error) => return give_up(Exit::Unavailable, &error, fields),
     };
     if !args.json {
         print(&describe(config, &cases, &lost));
     }
     let electable = cases.iter().filter(|case| winner(case).is_some()).count();
     if args.dry_run || electable == 0 {
-        if args.json {
-            print(&format!("{:#}", json_of(config, &cases, &lost, None)));
-        }
+        fields["partitions"] = json_of(config, &cases, &lost, None);
         return if electable == cases.len() { Exit::Yes } else { Exit::No };
     }
     let mut current = cases.clone();
@@ -94,17 +57,19 @@ async fn run(config: &Config, args: &RecoverArgs, lost: BTreeSet<BrokerId>) -> E
     let shown: BTreeMap<&PartitionId, &Case> = cases.iter().map(|case| (&case.partition.id, case)).collect();
     let agreed = current.iter().filter(|case| winner(case).is_some() && shown.get(&case.partition.id) == Some(case));
     let outcome = carry_out(config, &mut cluster, &agreed.collect::<Vec<_>>()).await;
-    print(&match args.json {
-        true => format!("{:#}", json_of(config, &cases, &lost, Some(&outcome))),
-        false => summary(config, &cases, &outcome),
-    });
+    fields["partitions"] = json_of(config, &cases, &lost, Some(&outcome));
+    fields["errors"] = json!(outcome.errors);
+    if !args.json {
+        print(&summary(config, &cases, &outcome));
+    }
     outcome.errors.iter().for_each(|error| print_error(error));
     let have_leaders = cases.iter().all(|case| outcome.leaders.contains_key(&case.partition.id));
     if have_leaders && outcome.errors.is_empty() { Exit::Yes } else { Exit::No }
 }
 
 async fn survey<'a>(config: &'a Config, lost: &BTreeSet<BrokerId>) -> Result<(Cluster<'a>, Vec<Case>), String> {
-    let needs = "recover needs a quorum and a running broker; kafka-node why shows what each node waits for";
+    let needs = "an election needs a quorum and a running broker; kafka-node why shows what each node waits for. If most \
+                 of the quorum is gone, name those nodes with --lost";
     let mut cluster = Cluster::connect(config).await.map_err(|error| format!("{error}\n{needs}"))?;
     let cases = cluster.cases(lost).await?;
     Ok((cluster, cases))
@@ -278,6 +243,5 @@ fn json_of(config: &Config, cases: &[Case], lost: &BTreeSet<BrokerId>, outcome: 
             "leader": outcome.and_then(|outcome| outcome.leaders.get(id)),
         })
     };
-    let errors = outcome.map_or(&[][..], |outcome| &outcome.errors);
-    json!({ "partitions": cases.iter().map(partition).collect::<Vec<_>>(), "errors": errors })
+    cases.iter().map(partition).collect()
 }

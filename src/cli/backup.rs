@@ -1,0 +1,82 @@
+//! `kafka-node backup`: writes this node's metadata and configuration to one file.
+//!
+//! Effects: that file, or stdout.
+
+use std::fs;
+use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::config::Config;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::model::Priority;
+use crate::restore::backup::{self, Backup, Manifest};
+use crate::restore::survey::has_quorum;
+
+use super::Exit;
+use super::common::{block_on, fail, print_or_log, print_remark};
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct BackupArgs {
+    /// The file to write, or - for stdout
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+}
+
+pub(super) fn backup(config: &Config, args: &BackupArgs) -> Exit {
+    let to_stdout = args.file == Path::new("-");
+    if to_stdout && io::stdout().is_terminal() {
+        return fail(Exit::Usage, "a backup is no text: name a file, or redirect the output");
+    }
+    block_on(async {
+        let made = match backup::make(config, has_quorum(config).await) {
+            Ok(made) => made,
+            Err(error) => return fail(Exit::No, &format!("no backup was written: {error}")),
+        };
+        let written = match to_stdout {
+            true => {
+                io::stdout().write_all(&made.bytes).and_then(|()| io::stdout().flush()).map_err(|it| it.to_string())
+            }
+            false => replace(&args.file, &made),
+        };
+        if let Err(error) = written {
+            return fail(Exit::No, &format!("no backup was written: {error}"));
+        }
+        for missing in &made.left_out {
+            print_remark(Priority::Error, &format!("the backup lacks {missing}"));
+        }
+        match to_stdout {
+            true => print_remark(Priority::Info, &summary(&made)),
+            false => print_or_log(Priority::Info, &format!("{}: {}", args.file.display(), summary(&made))),
+        }
+        if made.left_out.is_empty() { Exit::Yes } else { Exit::No }
+    })
+}
+
+fn replace(path: &Path, made: &Backup) -> Result<(), String> {
+    let stays = |why: String| format!("{why}; it stays as it is, so name another file");
+    match fs::symlink_metadata(path) {
+        Ok(present) if !present.is_file() => return Err(stays(format!("{} is no regular file", path.display()))),
+        Ok(present) if present.len() > 0 => {
+            if let Some(objection) = made.manifest.objection_to_replacing(&backup::manifest_of(path).map_err(stays)?) {
+                return Err(stays(format!("{} exists, and {objection}", path.display())));
+            }
+        }
+        Ok(_) | Err(_) => {}
+    }
+    write_whole(path, &made.bytes, 0o600, Durability::PowerCut).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn summary(made: &Backup) -> String {
+    let Manifest { node, quorum, metadata, .. } = &made.manifest;
+    let has = match metadata.end {
+        Some(end) => format!("the metadata {}", super::recover::extent(*quorum, end)),
+        None => format!("no metadata ({node} has none)"),
+    };
+    format!(
+        "{} kB, with {has} and {} files of the configuration\nrecords of topics are not in it: only their replicas protect those",
+        made.bytes.len().div_ceil(1024),
+        made.settings
+    )
+}

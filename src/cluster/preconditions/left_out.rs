@@ -1,0 +1,83 @@
+//! Keeps a ZooKeeper server down that `kafka-node recover` has given up. It could form a second ensemble with the other
+//! lost ones. In the first, it would serve znodes that the others lack. A controller needs no such guard: it follows the
+//! leader of the higher epoch.
+//!
+//! Effects: reads the server's epoch; asks the other servers; a file in `state_dir`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use kafka_node_core::restore::appendix::is_left_out;
+
+use crate::checks::{Finding, Guard, START_EMPTY, data_log_dir};
+use crate::client::connection::connector::Connector;
+use crate::client::connection::parallel::in_parallel;
+use crate::client::zookeeper::srvr;
+use crate::config::Config;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::background::block_on;
+use crate::machine::deadline::Deadline;
+use crate::model::{NodeName, Role};
+
+/// Each start waits this long for a machine that is down.
+const LIMIT: Duration = Duration::from_secs(1);
+
+/// The epoch of this server's data, and the node with the new ensemble.
+type LeftOut = (u64, NodeName);
+
+/// As [`finding`], and remembers it: the new ensemble has one member, and may be down at the next look. Blocks.
+pub(super) fn hold(config: &Config, role: Role) -> Option<Finding> {
+    let found = find(config, role)?;
+    if remembered(config).as_ref() != Some(&found) {
+        // Without the file, the server still waits while the other one responds.
+        let _ =
+            write_whole(&file(config), &serde_json::to_vec(&found).unwrap_or_default(), 0o640, Durability::PowerCut);
+    }
+    Some(describe(config, &found.1))
+}
+
+/// Blocks.
+pub(super) fn finding(config: &Config, role: Role) -> Option<Finding> {
+    find(config, role).map(|(_, node)| describe(config, &node))
+}
+
+fn file(config: &Config) -> PathBuf {
+    config.paths.state_dir.join("left-out")
+}
+
+fn remembered(config: &Config) -> Option<LeftOut> {
+    serde_json::from_slice(&fs::read(file(config)).ok()?).ok()
+}
+
+fn find(config: &Config, role: Role) -> Option<LeftOut> {
+    if role != Role::ZooKeeper {
+        return None;
+    }
+    let own = fs::read_to_string(config.zookeeper.data_dir.join("version-2/currentEpoch")).ok()?.trim().parse().ok()?;
+    if let Some(known) = remembered(config).filter(|(epoch, _)| *epoch == own) {
+        return Some(known);
+    }
+    let requests = Vec::from_iter(config.other_voters().map(|server| {
+        let (name, address, connector) = (server.name.clone(), server.at.to_string(), Connector::for_zookeeper(config));
+        async move { Some((name, srvr::survey(&connector, &address, LIMIT).await.1? >> 32)) }
+    }));
+    let epochs = block_on(Deadline::after(LIMIT * 2), async move || in_parallel(requests.into_iter()).await)?;
+    let (node, _) = epochs.into_iter().flatten().flatten().find(|(_, epoch)| is_left_out(own, *epoch))?;
+    Some((own, node))
+}
+
+fn describe(config: &Config, node: &NodeName) -> Finding {
+    let text = format!(
+        "kafka-node recover has begun a new ensemble on {node} without this server, whose data could form a second one"
+    );
+    let directories = [config.zookeeper.data_dir.clone()].into_iter().chain(data_log_dir(config).map(|(_, path)| path));
+    let moves: String = directories.map(|it| format!("mv {0}/version-2 {0}/version-2.old; ", it.display())).collect();
+    let remedy = format!(
+        "move that data aside: {moves}then kafka-node apply. Only if the new ensemble is lost: touch {}",
+        config.paths.runtime_dir.join(START_EMPTY).display()
+    );
+    Guard::QuorumChanged.holds(Role::ZooKeeper, text, remedy)
+}

@@ -1,0 +1,154 @@
+//! Collects the facts for `quorum::decide`: which members and brokers respond, and what the copies have.
+//!
+//! Effects: connects to the other nodes; through `copy` and `backup`, reads files; the clock.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use crate::client::connection::connector::Connector;
+use crate::client::connection::dial::{self, NoConnection};
+use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::quorum::{self, Controller};
+use crate::client::zookeeper::srvr;
+use crate::cluster::preconditions::empty_member::other_voters;
+use crate::config::{ClusterKind, Config, Node};
+use crate::machine::clock::unix_seconds;
+use crate::model::{NodeName, QuorumAnswer, Role, Span, Voter};
+use crate::recovery::peers;
+
+use super::backup::{self, Manifest};
+use super::installation::VALIDITY;
+use super::quorum::NodeFacts;
+
+const LIMIT: Duration = Duration::from_secs(2);
+
+/// Whether kafka-node runs the one quorum that has the metadata.
+pub(crate) fn has_own_quorum(config: &Config) -> bool {
+    match config.kind {
+        ClusterKind::ZooKeeper => !config.ensemble.is_external,
+        ClusterKind::Kraft { .. } => true,
+        ClusterKind::ZooKeeperInMigration(_) | ClusterKind::KraftInMigration(_) => false,
+    }
+}
+
+/// Whether any member is in a quorum.
+pub(crate) async fn has_quorum(config: &Config) -> bool {
+    answers(config).await.iter().any(|answer| matches!(answer, QuorumAnswer::Serving(_)))
+}
+
+/// Whether a member denies kafka-node access, so there may be a quorum all the same.
+pub(crate) async fn is_hidden(config: &Config) -> bool {
+    answers(config).await.iter().any(|answer| matches!(answer, QuorumAnswer::NoAccess(_)))
+}
+
+async fn answers(config: &Config) -> Vec<QuorumAnswer> {
+    if config.uses_controllers() {
+        quorum::answers(&quorum::probe_all(&Controller::all(config), LIMIT).await)
+    } else {
+        let requests = config.ensemble.servers.iter().map(|server| {
+            let (address, connector) = (server.at.to_string(), Connector::for_zookeeper(config));
+            async move { srvr::survey(&connector, &address, LIMIT).await.0 }
+        });
+        in_parallel(requests).await.into_iter().flatten().collect()
+    }
+}
+
+/// What each node shows on its ports. This node's member counts as silent, and no metadata is read yet.
+pub(crate) async fn nodes(config: &Config, lost: &[NodeName]) -> Vec<NodeFacts> {
+    let role = config.quorum();
+    let given_up = || config.nodes.iter().filter(|node| lost.contains(&node.name));
+    let brokers: BTreeSet<_> = given_up().filter(|node| node.roles.kafka).map(|node| node.broker).collect();
+    let of_metrics = config.http.listen.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    // A firewall lets the nodes reach this port.
+    let of_member = if role == Role::Controller { config.controller.port } else { config.zookeeper.client_port };
+    let (members, running, supervised, up) = tokio::join!(
+        other_voters(config, role),
+        peers::running(config, &brokers, LIMIT),
+        that_reply(given_up(), of_metrics, Result::is_ok),
+        that_reply(given_up(), Some(of_member), |reply| matches!(reply, Ok(()) | Err(NoConnection::Refused)))
+    );
+    let facts = |node: &Node| NodeFacts {
+        name: node.name.clone(),
+        voter: (node.roles.has(role) && node.votes).then_some(node.controller),
+        member: members.iter().find(|(name, _)| *name == node.name).map_or(Voter::Silent, |(_, state)| *state),
+        has_broker_copy: role == Role::Controller && node.roles.kafka && !node.is_combined(),
+        runs_broker: node.roles.kafka && running.contains(&node.broker),
+        runs_supervisor: supervised.contains(&node.name),
+        is_up: up.contains(&node.name),
+        is_lost: lost.contains(&node.name),
+        metadata: None,
+    };
+    config.nodes.iter().map(facts).collect()
+}
+
+/// Those of `nodes` whose reply to a connection at `port` `counts`.
+async fn that_reply(
+    nodes: impl Iterator<Item = &Node>,
+    port: Option<u16>,
+    counts: fn(&Result<(), NoConnection>) -> bool,
+) -> Vec<NodeName> {
+    let Some(port) = port else { return Vec::new() };
+    let attempts = nodes.map(|node| {
+        let (name, address) = (node.name.clone(), format!("{}:{port}", node.address));
+        async move { counts(&timeout(LIMIT, dial::connect(&address)).await.ok()?.map(drop)).then_some(name) }
+    });
+    in_parallel(attempts).await.into_iter().flatten().flatten().collect()
+}
+
+/// The backups of other nodes, if each shows what its node has now. Blocks.
+pub(crate) fn current_backups(config: &Config, paths: &[PathBuf]) -> Result<Vec<(PathBuf, Manifest)>, String> {
+    let mut found: Vec<(PathBuf, Manifest)> = Vec::new();
+    for path in paths {
+        let manifest = backup::manifest_of(path)?;
+        require_current(config, path, &manifest)?;
+        if found.iter().any(|(_, other)| other.node == manifest.node) {
+            return Err(format!("--from names two backups of {}", manifest.node));
+        }
+        found.push((path.clone(), manifest));
+    }
+    Ok(found)
+}
+
+fn require_current(config: &Config, path: &Path, manifest: &Manifest) -> Result<(), String> {
+    let (path, node) = (path.display(), &manifest.node);
+    if !manifest.is_of(config) || config.nodes.iter().all(|it| it.name != *node) {
+        return Err(format!("{path} is a backup of {node} in another cluster ({})", manifest.cluster));
+    }
+    let age = unix_seconds().saturating_sub(manifest.made_at);
+    if manifest.had_quorum || age > VALIDITY {
+        let when = if manifest.had_quorum { "while there was a quorum" } else { "too long ago" };
+        return Err(format!(
+            "{path} was made {when} ({} ago), so the brokers may have more than it knows: make a new backup on {node}",
+            Span(Duration::from_secs(age))
+        ));
+    }
+    Ok(())
+}
+
+/// Why the other voters make no quorum with this one.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Lack {
+    /// These are needed for a majority, and are empty or do not respond.
+    Missing(Vec<NodeName>),
+    /// A controller of a dynamic quorum is empty. Others may run, but on empty disks too.
+    Emptied,
+}
+
+/// `None` if the others have a quorum, or will have one.
+pub(crate) async fn lack(config: &Config) -> Option<Lack> {
+    let (role, others) = (config.quorum(), other_voters(config, config.quorum()).await);
+    let any = |states: &[Voter]| others.iter().any(|(_, state)| states.contains(state));
+    // Without a dynamic quorum, empty members join as soon as all are there.
+    if any(&[Voter::InQuorum]) || (!config.is_dynamic(role) && !any(&[Voter::Silent])) {
+        return None;
+    }
+    let missing = others.iter().filter(|(_, state)| *state != Voter::Running);
+    let missing: Vec<NodeName> = missing.map(|(name, _)| name.clone()).collect();
+    if missing.len() * 2 > others.len() {
+        return Some(Lack::Missing(missing));
+    }
+    (config.is_dynamic(role) && any(&[Voter::New, Voter::Emptied])).then_some(Lack::Emptied)
+}
