@@ -75,7 +75,9 @@ fn replace_package(bed: &Bed, n: usize, program: &Path) {
     bed.until(n, "running the installed program", START, |_| is_replaced());
     assert_eq!(jvms(bed), before, "a JVM has restarted\n{}", bed.story(n));
     for n in NODES {
-        let view: Value = serde_json::from_str(&succeeds(bed, n, "status --cluster --json", "")).expect("JSON");
+        // A supervisor that has just adopted its JVM is ready a moment before it is healthy, and before the others know.
+        bed.until(n, "in a healthy cluster", START, |_| say(bed, n, &["status", "--cluster"]).0);
+        let view: Value = serde_json::from_str(&say(bed, n, &["status", "--cluster", "--json"]).1).expect("JSON");
         assert_eq!(view["unread"], Value::Array(Vec::new()), "{view:#}");
     }
 }
