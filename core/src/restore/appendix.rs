@@ -44,7 +44,8 @@ pub fn batches(offset: i64, epoch: i32, time: i64, voter: Option<&Voter>, next_p
     // No broker and no epoch, as in a snapshot; no tagged fields.
     let producer_ids = [&[1, PRODUCER_IDS, 0][..], &[0xff; 12], &next.to_be_bytes(), &[0]].concat();
     let voters = voter.map(|voter| voters_record(std::slice::from_ref(voter)));
-    let (mut bytes, mut end) = (Vec::new(), LogEnd { epoch, offset });
+    let mut bytes = Vec::new();
+    let mut end = LogEnd { epoch, offset };
     for record in voters.into_iter().chain([(None, producer_ids)]) {
         bytes.extend(batch_in(end.offset, epoch, time, &[record]));
         end.offset += 1;
@@ -63,7 +64,8 @@ pub fn transaction_log(epoch: i32, time: i64) -> (String, Vec<u8>, LogEnd) {
     let (no_session_and_request, (kind, error)) = ([0; 12], FAILED_REQUEST);
     let header = [&no_session_and_request[..], &zxid.to_be_bytes(), &time.to_be_bytes(), &kind.to_be_bytes()].concat();
     let transaction = [&header[..], &error.to_be_bytes()].concat();
-    let (sum, length) = (checksum(&transaction).to_be_bytes(), (transaction.len() as u32).to_be_bytes());
+    let sum = checksum(&transaction).to_be_bytes();
+    let length = (transaction.len() as u32).to_be_bytes();
     let bytes = [&LOG_HEADER[..], &sum, &length, &transaction, &[END_OF_RECORD]].concat();
     (format!("log.{zxid:x}"), bytes, end_of_zxid(zxid))
 }

@@ -2,8 +2,8 @@
 //! it begins with.
 //!
 //! Two quorums with one cluster id would each accept changes. So the old one must be unable to return: most of its voters
-//! must be empty, or given up by the operator. And a broker exits, or keeps topics that nobody knows, if the quorum is
-//! behind its own copy. So each copy that is not given up must have been read.
+//! must be empty, or given up by the operator. If the quorum is behind a broker's copy, that broker exits, or keeps
+//! topics that no controller knows. So each copy that is not given up must have been read.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

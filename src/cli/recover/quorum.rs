@@ -190,7 +190,8 @@ async fn give_order(
         directory: prepared.directory.map(|id| id.to_string()),
     };
     order::give(config, &order, &prepared.copy.files)?;
-    let (by, copy) = (user_and_node(config), extent(order.member, seed.end));
+    let by = user_and_node(config);
+    let copy = extent(order.member, seed.end);
     log_change(&format!("kafka-node recover by {by} begins a new quorum with the metadata of {} {copy}", seed.node));
     Ok(())
 }
@@ -210,7 +211,8 @@ pub(in crate::cli) fn extent(quorum: Role, end: LogEnd) -> String {
 }
 
 fn describe(config: &Config, nodes: &[NodeFacts], seed: &Seed) -> String {
-    let (role, this) = (config.quorum(), &config.this_node().name);
+    let role = config.quorum();
+    let this = &config.this_node().name;
     let row = |node: &NodeFacts| -> Row {
         let has = match node.metadata.as_ref().map(|it| it.end) {
             Some(Some(end)) => extent(role, end),
@@ -282,7 +284,8 @@ fn quoted(word: &str) -> String {
 }
 
 pub(super) fn next_steps(config: &Config, lost: &[NodeName]) -> String {
-    let (files, role) = (config.with_members(None), config.quorum());
+    let files = config.with_members(None);
+    let role = config.quorum();
     let mut text = String::new();
     if !lost.is_empty() {
         let how = "the same names and files on empty disks, kafka-node setup, systemctl start kafka-node";
@@ -295,7 +298,7 @@ pub(super) fn next_steps(config: &Config, lost: &[NodeName]) -> String {
     }
     let broker = config.nodes_with(Role::Kafka).find(|node| !lost.contains(&node.name));
     let is_short_of_brokers = config.nodes_with(Role::Kafka).any(|node| lost.contains(&node.name));
-    if let Some(listener) = broker.and_then(|node| node.client_listener()).filter(|_| is_short_of_brokers) {
+    if is_short_of_brokers && let Some(listener) = broker.and_then(|node| node.client_listener()) {
         let login = if listener.protocol == "PLAINTEXT" { "" } else { " --command-config ADMIN.properties" };
         let _ = write!(
             text,

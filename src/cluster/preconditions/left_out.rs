@@ -61,7 +61,9 @@ fn find(config: &Config, role: Role) -> Option<LeftOut> {
         return Some(known);
     }
     let requests = Vec::from_iter(config.other_voters().map(|server| {
-        let (name, address, connector) = (server.name.clone(), server.at.to_string(), Connector::for_zookeeper(config));
+        let name = server.name.clone();
+        let address = server.at.to_string();
+        let connector = Connector::for_zookeeper(config);
         async move { Some((name, srvr::survey(&connector, &address, LIMIT).await.1? >> 32)) }
     }));
     let epochs = block_on(Deadline::after(LIMIT * 2), async move || in_parallel(requests.into_iter()).await)?;
