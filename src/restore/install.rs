@@ -29,7 +29,7 @@ use crate::recovery::guard;
 
 use super::copy::{self, names_in, zookeeper_directories};
 use super::installation::{Effect, Found, Order, effects};
-use super::order::{self, remove_directory, write_directory};
+use super::order::{self, make_empty_directory, remove_directory};
 
 const ASK_LIMIT: Duration = Duration::from_secs(10);
 
@@ -136,7 +136,7 @@ fn keep(log: &Path, place: &Path) -> io::Result<()> {
 
 /// Kafka makes the indexes again, and they are large.
 fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
-    write_directory(to, std::iter::empty::<io::Result<(&str, &str)>>())?;
+    make_empty_directory(to)?;
     for name in names_in(from)?.iter().filter(|name| !name.ends_with("index")) {
         fs::copy(from.join(name), to.join(name))?;
         File::open(to.join(name))?.sync_all()?;

@@ -42,7 +42,10 @@ pub(crate) fn give(config: &Config, order: &Order, content: &Files) -> Result<()
     let write = || {
         remove(config)?;
         remove_whole(&place(config, "dropped"))?;
-        write_directory(&files(config), content.iter().map(|(name, bytes)| Ok((name, bytes))))?;
+        make_empty_directory(&files(config))?;
+        for (name, bytes) in content {
+            write_whole(&files(config).join(name), bytes, FILE_MODE, Durability::PowerCut)?;
+        }
         write_whole(&place(config, "order.json"), &serde_json::to_vec(order)?, FILE_MODE, Durability::PowerCut)?;
         File::open(&config.paths.state_dir)?.sync_all()
     };
@@ -67,18 +70,9 @@ pub(super) fn why_dropped(config: &Config) -> Option<String> {
     as_owner_of(&config.paths.state_dir, || fs::read_to_string(place(config, "dropped"))).ok()
 }
 
-/// Replaces `directory` by one with these files, which survive a power cut.
-pub(super) fn write_directory<N: AsRef<Path>, B: AsRef<[u8]>>(
-    directory: &Path,
-    content: impl Iterator<Item = io::Result<(N, B)>>,
-) -> io::Result<()> {
+pub(super) fn make_empty_directory(directory: &Path) -> io::Result<()> {
     remove_directory(directory)?;
-    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)?;
-    for file in content {
-        let (name, bytes) = file?;
-        write_whole(&directory.join(name), bytes.as_ref(), FILE_MODE, Durability::PowerCut)?;
-    }
-    Ok(())
+    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)
 }
 
 pub(super) fn remove_directory(directory: &Path) -> io::Result<()> {
