@@ -95,7 +95,8 @@ pub(crate) fn make(config: &Config, had_quorum: bool) -> Result<Backup, String> 
     };
     let failed = |error: io::Error| format!("cannot make the archive: {error}");
     let mut archive = pack(&manifest, &files).map_err(failed)?;
-    let (mut settings, mut left_out) = (0, Vec::new());
+    let mut settings = 0;
+    let mut left_out = Vec::new();
     let paths = settings_files(config);
     // A key store may be protected only by its directory.
     let directories: BTreeSet<&Path> = paths.iter().flat_map(|path| path.ancestors().skip(1)).collect();
@@ -185,7 +186,8 @@ fn header_of(meta: &fs::Metadata) -> Header {
 
 fn read_settings(path: &Path) -> io::Result<(Header, Vec<u8>)> {
     let file = File::open(path)?;
-    let (mut header, mut bytes) = (header_of(&file.metadata()?), Vec::new());
+    let mut header = header_of(&file.metadata()?);
+    let mut bytes = Vec::new();
     if file.take(LARGEST_SETTINGS + 1).read_to_end(&mut bytes)? as u64 > LARGEST_SETTINGS {
         return Err(io::Error::other(format!("it has more than {}", size(LARGEST_SETTINGS))));
     }
@@ -211,7 +213,9 @@ pub(crate) fn manifest_of(path: &Path) -> Result<Manifest, String> {
 /// The files with the metadata in a backup. Blocks.
 pub(crate) fn metadata_of(path: &Path) -> Result<Files, String> {
     let read = || -> io::Result<Files> {
-        let (mut archive, mut files, mut total) = (Archive::new(File::open(path)?), Files::new(), 0u64);
+        let mut archive = Archive::new(File::open(path)?);
+        let mut files = Files::new();
+        let mut total = 0u64;
         for entry in archive.entries()? {
             let mut entry = entry?;
             let whole_name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();

@@ -76,7 +76,10 @@ pub(crate) async fn installation(config: &Config) -> Result<(), Setback> {
         }
     };
     poll(Deadline::after(JVM_LIMIT), PAUSE, is_done).await.and_then(|done| done).map_err(Setback::Late)?;
-    order::why_dropped(config).filter(|_| has_order).map_or(Ok(()), |reason| Err(Setback::Dropped(reason)))
+    if has_order && let Some(reason) = order::why_dropped(config) {
+        return Err(Setback::Dropped(reason));
+    }
+    Ok(())
 }
 
 /// Waits until there is a quorum.
