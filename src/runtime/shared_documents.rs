@@ -22,7 +22,7 @@ use crate::apply::execute::refusal_of_step;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::OTHER_REPLY;
-use crate::cluster::safety::failover::other_disks_write;
+use crate::cluster::safety::failover::needs_no_turn;
 use crate::cluster::store::{Store, StoreError};
 use crate::cluster::watch::controllers::Controllers;
 use crate::config::Config;
@@ -210,10 +210,10 @@ impl SharedDocuments {
         Event::Token { ask, outcome }
     }
 
-    /// Whether this is the only node that may want to fence its broker now.
+    /// Whether the active controller's report lets this node fence its broker at once.
     async fn needs_no_turn(&self) -> bool {
         let Some(controllers) = &self.controllers else { return false };
-        controllers.report().await.is_some_and(|quorum| other_disks_write(&self.plan.config, &quorum))
+        controllers.report().await.is_some_and(|quorum| needs_no_turn(&self.plan.config, &quorum))
     }
 
     /// Sends a notification. Only a child process tries again: without a ZooKeeper session, a restart token that was

@@ -7,7 +7,7 @@ use super::{DirectoryId, QuorumAnswer, QuorumRole};
 /// A replica that has not had the leader's whole log for this long does not follow it. This is twice
 /// `controller.quorum.fetch.timeout.ms`, after which a controller would look for another leader, so a pause for garbage
 /// collection does not count.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(4);
+pub(crate) const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(4);
 
 /// The reply of one controller to DescribeQuorum.
 #[derive(Clone, Debug, PartialEq, Eq)]

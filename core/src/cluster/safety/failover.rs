@@ -8,8 +8,9 @@
 use std::time::Duration;
 
 use crate::config::{Config, METADATA_DIR, Node};
-use crate::model::controllers::QuorumSeen;
+use crate::model::controllers::{CAUGHT_UP_WITHIN, QuorumSeen};
 use crate::model::{BrokerId, Counted, Denial, FailoverOutcome, MOST_NAMED, Role};
+use crate::supervisor::policy::TOKEN_FRESH;
 
 use super::verdict::ClusterSnapshot;
 
@@ -17,14 +18,33 @@ use super::verdict::ClusterSnapshot;
 const WRITES_WITHIN: Duration = Duration::from_millis(1200);
 /// That time, and the two seconds in which a node acts with the token, with a margin.
 const LEAST_STALL: Duration = Duration::from_secs(4);
+/// The time in which a fencing reaches the metadata of the brokers.
+const FENCING_SPREADS: Duration = Duration::from_millis(250);
 
-/// Whether no other node can find its broker's disk stalled before this node has fenced its own. This node then needs
-/// no turn, although the stall blocks the restart token.
+/// Whether this node may fence its stalled broker without a turn, although the stall blocks the restart token. Turns
+/// keep two nodes from each counting on the other's broker.
+pub fn needs_no_turn(config: &Config, quorum: &QuorumSeen) -> bool {
+    quorum.high_watermark >= 0 && (is_counted_out(config, quorum) || other_disks_write(config, quorum))
+}
+
+/// Whether the failover checks of the other nodes no longer count on this node's broker, because it alone lags in the
+/// metadata log. It must have lagged for so long that no node still acts on an earlier check.
+fn is_counted_out(config: &Config, quorum: &QuorumSeen) -> bool {
+    let own = config.this_node().broker;
+    let copies = quorum.voters.iter().chain(&quorum.observers).filter(|replica| replica.id == own.0);
+    // A new leader does not know since when a replica lags.
+    let lag = copies.map(|replica| replica.caught_up_ago.unwrap_or_default()).min().unwrap_or_default();
+    lag >= CAUGHT_UP_WITHIN + TOKEN_FRESH + FENCING_SPREADS
+        && config.nodes_with(Role::Kafka).all(|node| node.broker == own || quorum.is_fresh(node.broker.0))
+}
+
+/// Whether no other node can find its broker's disk stalled before this node has fenced its own. This proof also holds
+/// right after an election, which the stall of the active controller's disk causes.
 ///
 /// The active controller appends a record twice a second, and a voter syncs it before it fetches again. That proves
-/// the disk of a combined node whose only log directory has the metadata. This node's own voter must lag, so that no two nodes
-/// get a yes.
-pub fn other_disks_write(config: &Config, quorum: &QuorumSeen) -> bool {
+/// the disk of a combined node whose only log directory has the metadata. This node's own voter must lag, so that no
+/// two nodes get a yes.
+fn other_disks_write(config: &Config, quorum: &QuorumSeen) -> bool {
     let has_one_disk = |node: &Node| {
         config.kafka.log_dirs.len() == 1 && !node.overrides(Role::Kafka, "log_dirs") && !node.passes(METADATA_DIR)
     };
@@ -35,12 +55,11 @@ pub fn other_disks_write(config: &Config, quorum: &QuorumSeen) -> bool {
     };
     let is_own = |node: &Node| node.name == config.this_node().name;
     config.watchdog.stalled_after >= LEAST_STALL
-        && quorum.high_watermark >= 0
         && config.nodes_with(Role::Controller).all(appends)
         && config.nodes_with(Role::Kafka).all(|node| has_one_disk(node) && has_synced(node) != is_own(node))
 }
 
-/// What follows if `prober` leaves every ISR. `lagging` are brokers that may be in an ISR, but cannot take over.
+/// What follows if `broker` leaves every ISR. `lagging` are brokers that may be in an ISR, but cannot take over.
 pub fn judge_failover(view: &ClusterSnapshot, broker: BrokerId, lagging: &[BrokerId]) -> FailoverOutcome {
     let (mut too_few, mut under_replicated, mut is_needed) = (Counted::default(), Counted::default(), false);
     let can_take_over = |other: &BrokerId| *other != broker && !lagging.contains(other);
@@ -152,6 +171,27 @@ mod tests {
         ] {
             assert!(!writes(&other, [6000, 0, 500]), "{other}");
         }
+    }
+
+    #[test]
+    fn the_only_broker_that_has_lagged_for_long_needs_no_turn() {
+        let nodes = String::from_iter((1..=3).map(|id| format!("[[node]]\nname = 'n{id}'\nid = {id}\n")));
+        let text = format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n{nodes}");
+        let config = crate::config::read(&[("a".to_owned(), &text)], Some("n1"), &[]).expect("a configuration");
+        let acts = |lags: &[(i32, Option<u64>)]| {
+            let observer = |(id, lag): &(i32, Option<u64>)| {
+                let ago = lag.map(Duration::from_millis);
+                ReplicaSeen { id: *id, directory: None, end_offset: 9, caught_up_ago: ago, fetched_ago: ago }
+            };
+            let observers = lags.iter().map(observer).collect();
+            needs_no_turn(&config, &QuorumSeen { leader: 1001, epoch: 1, high_watermark: 9, voters: vec![], observers })
+        };
+        let (second, third) = ((2, Some(0)), (3, Some(500)));
+        assert!(acts(&[(1, Some(6500)), second, third]));
+        assert!(!acts(&[(1, Some(5900)), second, third]), "another node may act on a check that counted on it");
+        assert!(!acts(&[(1, Some(6500)), second, (3, Some(6500))]), "the third node would get the same answer");
+        assert!(!acts(&[(1, Some(90_000)), (1, Some(0)), second, third]), "only its former disk lags");
+        assert!(!acts(&[(1, None), second, third]) && !acts(&[second, third]), "the leader is new");
     }
 
     #[test]
