@@ -39,15 +39,13 @@ use crate::upgrade::work::choose::choose;
 use super::child::Child;
 use super::follower::Follower;
 use super::node::{Before, SuccessorCheck};
-use super::turns::{FENCINGS, LastHolder, RESTARTS};
+use super::turns::{FENCINGS, LastHolder, RESTARTS, next_request};
 
 /// The time limit of a request to the topic.
 pub(super) const TOPIC_LIMIT: Duration = Duration::from_secs(4);
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
-/// The supervisor asks this much after the beginning of its turn, because the clocks count whole milliseconds.
-const TURN_MARGIN: Duration = Duration::from_millis(5);
 
 /// A request. A supervisor of an earlier release puts it on the command line of `kafka-node share`, so the existing
 /// names and fields must not change.
@@ -176,11 +174,23 @@ impl SharedDocuments {
     async fn token(&self, ask: u64, remedy: &Remedy) -> Event {
         let config = &self.plan.config;
         let since_1970 = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        // The request in this node's turn must not wait for the topic again: the turn would be over by then.
+        let await_turn = |until, wait| {
+            *self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner) = Some(until);
+            Event::TokenTurn { ask, holder: FENCINGS.holder(config, since_1970()), wait }
+        };
         let awaited = self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if awaited.is_some_and(|until| Instant::now() < until)
-            && (FENCINGS.wait(config, since_1970()).is_zero() || self.needs_no_turn().await)
+        if let Some(until) = awaited
+            && Instant::now() < until
         {
-            return Event::Token { ask, outcome: TokenOutcome::Held };
+            if FENCINGS.wait(config, since_1970()).is_zero() || self.needs_no_turn().await {
+                return Event::Token { ask, outcome: TokenOutcome::Held };
+            }
+            // After a missed turn, the topic is tried again.
+            let wait = FENCINGS.wait(config, since_1970());
+            if matches!(remedy, Remedy::Fence(_)) && Instant::now() + wait < until {
+                return await_turn(until, next_request(wait));
+            }
         }
         let outcome = self.take(SharedRequest::Token { reason: remedy.to_string() }).await;
         if self.session.is_some() {
@@ -196,15 +206,9 @@ impl SharedDocuments {
             Remedy::Restart { .. } | Remedy::ReplaceVoter | Remedy::GoBack { .. } => {
                 TokenOutcome::Taken(RESTARTS.holder(config, now))
             }
+            // This request is too old to act on, so the next one follows at once.
             Remedy::Fence(_) => {
-                // The request in this node's turn must not wait for the topic again: the turn would be over by then.
-                let wait = match self.needs_no_turn().await {
-                    true => Duration::ZERO,
-                    false => FENCINGS.wait(config, since_1970()) + TURN_MARGIN,
-                };
-                *self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some(Instant::now() + wait + PROBE_LIMIT);
-                return Event::TokenTurn { ask, holder: FENCINGS.holder(config, now), wait };
+                return await_turn(Instant::now() + FENCINGS.wait(config, now) + PROBE_LIMIT, Duration::ZERO);
             }
         };
         Event::Token { ask, outcome }
@@ -219,6 +223,9 @@ impl SharedDocuments {
     /// Sends a notification. Only a child process tries again: without a ZooKeeper session, a restart token that was
     /// not released would keep the other nodes from restarting a service for eleven minutes.
     pub(super) async fn notify(self, notification: Notification) {
+        if matches!(notification, Notification::ReleaseToken) {
+            *self.awaited_turn.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
         let tries = if self.session.is_some() { 1 } else { NOTIFY_TRIES };
         for _ in 0..tries {
             if self.change(SharedRequest::Notify(notification.clone())).await.is_ok() {

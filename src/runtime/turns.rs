@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::config::Config;
 use crate::model::{TOKEN_WITHHELD, TokenOutcome};
-use crate::supervisor::policy::TOKEN_RENEW;
+use crate::supervisor::policy::{REPORT_FRESH, TOKEN_RENEW};
 
 /// The length of each node's turn, and the time at its beginning in which the node has the token. The rest is for the
 /// action, so that the next node's failover check sees its effect.
@@ -19,6 +19,15 @@ pub(super) struct Turns {
 pub(super) const RESTARTS: Turns = Turns { length: Duration::from_secs(60), usable: Duration::from_secs(50) };
 /// Writes wait during these turns, so they are short: a node acts within `TOKEN_FRESH`, or not at all.
 pub(super) const FENCINGS: Turns = Turns { length: Duration::from_millis(2500), usable: Duration::from_millis(400) };
+/// The supervisor asks this much after the beginning of its turn, because the clocks count whole milliseconds.
+const TURN_MARGIN: Duration = Duration::from_millis(5);
+/// While a node waits for its turn to fence, it asks the active controller this often whether it still needs one.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause of a node whose turn to fence begins after `wait`. A slow controller must not make it miss that turn.
+pub(super) fn next_request(wait: Duration) -> Duration {
+    if wait > REPORT_INTERVAL + REPORT_FRESH { REPORT_INTERVAL } else { wait + TURN_MARGIN }
+}
 
 impl Turns {
     /// The time from `now` (since 1970) until this node has the token; zero if it has it.
@@ -65,6 +74,17 @@ impl LastHolder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_waiting_node_asks_often_and_meets_its_turn_although_the_controller_is_slow() {
+        for mut wait in (0..75_000).step_by(70).map(Duration::from_millis) {
+            while next_request(wait) < wait {
+                assert_eq!(next_request(wait), REPORT_INTERVAL);
+                wait = wait.checked_sub(REPORT_INTERVAL + REPORT_FRESH).expect("the turn has not begun");
+            }
+            assert!(wait < FENCINGS.length && next_request(wait) - wait < FENCINGS.usable, "{wait:?}");
+        }
+    }
 
     #[test]
     fn the_clock_grants_no_token_that_another_node_had_a_moment_ago() {

@@ -137,7 +137,7 @@ pub async fn check_failover(config: &Config, store: &Store, broker: BrokerId, li
             view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
         }
         ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
-            // A broker whose disk is stalled too stays in its ISRs, but falls behind in the metadata log.
+            // A broker whose disk is stalled too stays in its ISRs, but lags in the metadata log once appends block.
             let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
             let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker);
             lagging

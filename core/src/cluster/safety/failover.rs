@@ -28,7 +28,7 @@ pub fn needs_no_turn(config: &Config, quorum: &QuorumSeen) -> bool {
 }
 
 /// Whether the failover checks of the other nodes no longer count on this node's broker, because it alone lags in the
-/// metadata log. It must have lagged for so long that no node still acts on an earlier check.
+/// metadata log. It must have lagged for so long that no node still fences by an earlier check.
 fn is_counted_out(config: &Config, quorum: &QuorumSeen) -> bool {
     let own = config.this_node().broker;
     let copies = quorum.voters.iter().chain(&quorum.observers).filter(|replica| replica.id == own.0);
