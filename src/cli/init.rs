@@ -1,10 +1,14 @@
 //! `kafka-node init`: writes the configuration of a new cluster, and prints the next commands.
 //!
-//! Effects: through `setup`, writes the configuration file; the terminal.
+//! Effects: through `setup`, writes the configuration file; through `machine`, looks for Java; the terminal.
 
 use std::path::Path;
 
 use crate::config::{KRAFT_RELEASE, NewCluster, Source, ZOOKEEPER_RELEASE};
+use crate::machine::host::HostRoot;
+use crate::machine::java;
+use crate::model::Role;
+use crate::plan::java_flags::advised_release;
 use crate::setup::{quoted, random_id, write_new_cluster};
 
 use super::common::fail;
@@ -60,7 +64,23 @@ fn next(source: &Source, path: &Path, args: &InitArgs) -> String {
             "\nCreate the certificates here, and copy them as it says:\n  kafka-node{option} cert create"
         ));
     }
-    let release = if args.zookeeper { ZOOKEEPER_RELEASE } else { KRAFT_RELEASE };
+    let (quorum, latest) =
+        if args.zookeeper { (Role::ZooKeeper, ZOOKEEPER_RELEASE) } else { (Role::Controller, KRAFT_RELEASE) };
+    let release = match java::newest(&HostRoot::machine()).and_then(|java| Some((java, advised_release(java, quorum)?)))
+    {
+        Some((java, release)) if release != latest => {
+            lines.push(format!(
+                "\nThis machine has Java {java}, which runs Kafka {release}. Kafka {latest} needs Java 17 or later."
+            ));
+            release
+        }
+        Some(_) => latest,
+        None => {
+            lines
+                .push("\nThis machine has no Java that runs Kafka. Install Java 17 or later on every node.".to_owned());
+            latest
+        }
+    };
     lines.push(format!(
         "\nOn every node, as root:\n  kafka-node setup --kafka {release}\n  systemctl enable --now kafka-node\n\n\
          On one node, when all are ready:\n  kafka-node verify"

@@ -54,6 +54,11 @@ pub(crate) fn possible_homes(java: &JavaHome, root: &HostRoot) -> Vec<PathBuf> {
     }
 }
 
+/// The feature number of the newest Java among which `[java] home = "auto"` selects.
+pub(crate) fn newest(root: &HostRoot) -> Option<u32> {
+    candidates(root).iter().filter_map(|candidate| feature(&version(&candidate.home).ok()?)).max()
+}
+
 fn named(home: &Path, sasl_fails: Option<u32>, kafka: Option<&str>) -> Result<Java, String> {
     let refuse = |reason: String| format!("[java] home {}: {reason}", home.display());
     let remedy = "set [java] home to a directory that contains bin/java, or to \"auto\"";

@@ -10,6 +10,7 @@ mod ansible;
 mod builder;
 mod download;
 mod firewall;
+mod init;
 mod java;
 mod journald;
 mod monitoring;

@@ -11,7 +11,7 @@
 
 use std::path::Path;
 
-use crate::config::{Config, JvmOption};
+use crate::config::{Config, JvmOption, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
 use crate::model::{Role, Version, jvm_size};
 
 use super::memory::OperatorHeap;
@@ -261,6 +261,18 @@ pub fn judge_java_for(kafka: Option<&str>, major: u32, sasl_fails: Option<u32>) 
     }
 }
 
+/// The latest tested release that runs on Java `major`, for a new cluster whose `quorum` has ZooKeeper servers or
+/// controllers. `None` if this Java is too old for all of them.
+pub fn advised_release(major: u32, quorum: Role) -> Option<&'static str> {
+    // The last release with ZooKeeper also has KRaft with a dynamic quorum.
+    let releases: &[&str] =
+        if quorum == Role::ZooKeeper { &[ZOOKEEPER_RELEASE] } else { &[KRAFT_RELEASE, ZOOKEEPER_RELEASE] };
+    releases
+        .iter()
+        .copied()
+        .find(|release| !matches!(judge_java_for(Some(release), major, None), JavaSupport::Refused(_)))
+}
+
 /// The Java that a release of Kafka was tested with most, by its own tests and by its users.
 pub fn best_known(kafka: Option<&str>) -> u32 {
     match kafka.and_then(|it| Version::of(it).line()) {
@@ -299,6 +311,14 @@ mod tests {
         assert!(!exits_on_out_of_memory(&java(8, "1.8.0_91")));
         assert!(exits_on_out_of_memory(&java(8, "1.8.0_92-b14")));
         assert!(exits_on_out_of_memory(&java(11, "11.0.24")));
+    }
+
+    #[test]
+    fn the_advised_release_runs_on_the_java() {
+        let (old, new) = (Some(ZOOKEEPER_RELEASE), Some(KRAFT_RELEASE));
+        let advised = |quorum| [7, 8, 16, 17, 26].map(|major| advised_release(major, quorum));
+        assert_eq!(advised(Role::Controller), [None, old, old, new, new]);
+        assert_eq!(advised(Role::ZooKeeper), [None, old, old, old, old]);
     }
 
     #[test]

@@ -9,8 +9,14 @@ use kafka_node::config::{self, DEFAULT_FILE};
 
 /// Whether the command succeeded, and its output.
 fn init(file: &Path, arguments: &str) -> (bool, String) {
-    let script = format!("umask 077; \"$0\" --config \"$1\" --node k1 init {arguments} 2>&1");
-    let output = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_kafka-node")]).arg(file).output();
+    // The advised release depends on the newest Java.
+    let java = tempfile::tempdir().expect("a directory");
+    fs::create_dir(java.path().join("bin")).expect("made");
+    fs::write(java.path().join("bin/java"), "").expect("written");
+    fs::write(java.path().join("release"), "JAVA_VERSION=\"17.0.1\"").expect("written");
+    let script = format!("umask 077; JAVA_HOME=$2 \"$0\" --config \"$1\" --node k1 init {arguments} 2>&1");
+    let output =
+        Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_kafka-node")]).args([file, java.path()]).output();
     let output = output.expect("a shell");
     (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
