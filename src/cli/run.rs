@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::checks::{Finding, Weight};
-use crate::config::{Config, Origin};
+use crate::config::{Config, ConfigError, Origin};
 use crate::examination::{Examiner, Occasion, Summary, examine, plan_here};
 use crate::jvm::running_roles;
 use crate::logs::oneshot::is_for_the_journal;
@@ -32,7 +32,11 @@ use super::{Exit, SourceArgs, load};
 
 pub(super) fn run(source: &SourceArgs) -> Exit {
     runtime::hold_signals();
-    let (plan, lock) = match prepare(source) {
+    let config = match node_config::load_in_phase(&source.resolve()) {
+        Ok(config) => config,
+        Err(error) => return keep_jvms(source, Obstacle::Configuration, fail_to_load(&error)),
+    };
+    let (plan, lock) = match prepare(source, config) {
         Ok(prepared) => prepared,
         Err(Exit::BadConfig) => return keep_jvms(source, Obstacle::Configuration, Exit::BadConfig),
         Err(Exit::TryLater) => return keep_jvms(source, Obstacle::Machine, Exit::TryLater),
@@ -49,13 +53,18 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
     }
 }
 
+/// At a boot, the address by which this machine finds its node may come late, and systemd does not restart after 78.
+fn fail_to_load(error: &ConfigError) -> Exit {
+    let may_pass = error.lacks_address && std::env::var_os("NOTIFY_SOCKET").is_some();
+    fail(if may_pass { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
+}
+
 fn fail_to_start(error: &StartError) -> Exit {
     fail(if error.may_pass() { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
 }
 
 /// Returns the lock of this node and a plan that can work.
-fn prepare(source: &SourceArgs) -> Result<(Plan, NodeLock), Exit> {
-    let mut config = load(source)?;
+fn prepare(source: &SourceArgs, mut config: Config) -> Result<(Plan, NodeLock), Exit> {
     let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
     // JVMs that still run need a supervisor that stops them.
     if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {

@@ -1,8 +1,8 @@
 //! Finds and reads the configuration files. Commands call [`load`], which passes the texts to `config::read` for
 //! validation.
 //!
-//! Effects: reads the configuration's files, the secrets that they name, and the environment; no other file of `config`
-//! uses `std::fs`.
+//! Effects: reads the configuration's files, the secrets that they name, the environment and this machine's addresses;
+//! no other file of `config` uses `std::fs`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 
 use super::{
     Config, ConfigError, ConfigWarning, Content, LARGEST_FILE, Origin, Source, Texts, WarningKind, fill_secrets,
-    lacks_id, read,
+    lacks_id, local_addresses, read,
 };
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
 pub fn load(source: &Source) -> Result<Config, ConfigError> {
-    let mut config = read(&files(source)?, source.node.as_deref(), &source.host_names).map(with_secrets)?;
+    let mut config = read_here(&files(source)?, source).map(with_secrets)?;
     // Copies such as `heap.toml.rpmsave` are meant to be ignored.
     let ignored = in_conf_d(&source.path)?
         .into_iter()
@@ -44,21 +44,21 @@ pub fn load_without_secrets(
     let conf_d = Some(directory.join("conf.d")).filter(|path| fs::symlink_metadata(path).is_ok());
     [directory, &source.path].into_iter().chain(conf_d.as_deref()).try_for_each(check)?;
     drop_in_paths(&source.path)?.try_for_each(|path| check(&path))?;
-    read(&files(source)?, source.node.as_deref(), &source.host_names)
+    read_here(&files(source)?, source)
 }
 
 /// As [`load`], as if the main file had this text.
 pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
     files[0].1 = text.as_bytes().to_vec();
-    read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
+    read_here(&files, source).map(with_secrets)
 }
 
 /// As [`load`], as if a last drop-in set `[cluster] id`.
 pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
     files.push(("kafka-node setup".to_owned(), format!("cluster.id = {id:?}").into_bytes()));
-    read(&files, source.node.as_deref(), &source.host_names).map(with_secrets)
+    read_here(&files, source).map(with_secrets)
 }
 
 /// The configuration of each node, without secrets, on any machine. It may lack the `[cluster] id` that `setup` adds.
@@ -83,12 +83,26 @@ pub fn load_texts(texts: &Texts, present: &Origin) -> Result<Config, ConfigError
 
 /// As [`load`], as if the files had the stored `texts`.
 pub fn load_stored(source: &Source, texts: &Texts) -> Result<Config, ConfigError> {
-    read(&texts.files, source.node.as_deref(), &source.host_names).map(with_secrets)
+    read_here(&texts.files, source).map(with_secrets)
 }
 
 /// Whether the files describe a KRaft cluster, but have no `[cluster] id`.
 pub fn lacks_cluster_id(source: &Source) -> bool {
     files(source).is_ok_and(|files| lacks_id(&files) == Some(true))
+}
+
+/// Reads this machine's addresses only if its name fits no node, because a router's table is large.
+fn read_here<T: AsRef<[u8]>>(files: &[(String, T)], source: &Source) -> Result<Config, ConfigError> {
+    match read(files, source.node.as_deref(), &source.host_names) {
+        Err(error) if error.lacks_address => {
+            let [v4, v6] =
+                ["/proc/net/fib_trie", "/proc/net/if_inet6"].map(|path| fs::read_to_string(path).unwrap_or_default());
+            let mut names = source.host_names.clone();
+            names.extend(local_addresses(&v4, &v6).iter().map(ToString::to_string));
+            read(files, None, &names)
+        }
+        result => result,
+    }
 }
 
 fn with_secrets(mut config: Config) -> Config {

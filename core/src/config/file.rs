@@ -26,13 +26,15 @@ pub const LARGEST_FILE: usize = 1024 * 1024;
 pub struct ConfigError {
     text: String,
     summary: String,
+    /// No `[[node]]` fits this machine, but one would if the machine had its IP address.
+    pub lacks_address: bool,
 }
 
 impl ConfigError {
     /// An error that does not belong to a line.
     pub fn new(what: &str) -> ConfigError {
         let summary = what.lines().next().unwrap_or_default().trim().to_owned();
-        ConfigError { text: format!("error: {what}\n"), summary }
+        ConfigError { text: format!("error: {what}\n"), summary, lacks_address: false }
     }
 
     /// The error as `file:line:column: reason`, without the quoted line. The place comes first, because a shared
@@ -72,7 +74,7 @@ impl ConfigError {
             "",
             "^".repeat(width)
         );
-        ConfigError { text, summary: format!("{place}: {}", what.trim()) }
+        ConfigError { text, summary: format!("{place}: {}", what.trim()), lacks_address: false }
     }
 }
 

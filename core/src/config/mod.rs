@@ -37,6 +37,7 @@ mod running;
 mod secret;
 mod secret_files;
 pub mod security;
+mod this_node;
 mod valid;
 mod zookeeper_ports;
 
@@ -68,6 +69,7 @@ pub use secret::{
 };
 pub(crate) use secret_files::FROM_FILE;
 pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets, unread, why_unread};
+pub use this_node::local_addresses;
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig, StopConfig,
@@ -94,7 +96,7 @@ pub fn written<T: serde::de::DeserializeOwned>(name: &str, bytes: &[u8]) -> Resu
 /// Validates files, given as names and texts. The first is the main file; each later file overrides the ones before it.
 ///
 /// `node` is the value of `--node` or `KAFKA_NODE_NAME`. Without it, the node is found by `host_names`: full, then
-/// short.
+/// short, then perhaps the machine's IP addresses.
 pub fn read<T: AsRef<[u8]>>(
     files: &[(String, T)],
     node: Option<&str>,

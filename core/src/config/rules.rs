@@ -14,7 +14,7 @@ use super::kind::ClusterKind;
 use super::valid::{
     CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, QuorumKind, Tables,
 };
-use super::{combined, controller_listeners, ports, properties, security};
+use super::{combined, controller_listeners, ports, properties, security, this_node};
 
 /// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown
 /// after 30 minutes, and the quorum member must stop before that.
@@ -34,7 +34,7 @@ pub(super) fn this_index(
     requested: Option<&str>,
     host_names: &[String],
 ) -> Result<usize, ConfigError> {
-    this_node(files, &nodes(files, tables)?, requested, host_names)
+    this_node::find(files, &nodes(files, tables)?, requested, host_names)
 }
 
 /// Validates the merged configuration and returns it for the node with the index `this`.
@@ -271,31 +271,6 @@ fn ensemble(files: &Files<'_>, config: &mut Config) -> Checked {
         }
     };
     Err(files.refuse(&[&["node", "0", "roles"], &["node", "0"]], what))
-}
-
-/// The index of this machine's node: the node called `requested`, else the node with this machine's host name (full,
-/// then short).
-fn this_node(
-    files: &Files<'_>,
-    nodes: &[Node],
-    requested: Option<&str>,
-    host_names: &[String],
-) -> Result<usize, ConfigError> {
-    let tried: Vec<&str> = requested.map_or_else(|| host_names.iter().map(String::as_str).collect(), |name| vec![name]);
-    let named = |name: &str| {
-        let exact = nodes.iter().position(|node| node.name.as_str() == name);
-        exact.or_else(|| nodes.iter().position(|node| node.name.as_str().eq_ignore_ascii_case(name)))
-    };
-    tried.iter().find_map(|name| named(name)).ok_or_else(|| {
-        let why = match requested {
-            Some(_) => "which is the name in --node or KAFKA_NODE_NAME: change that name to one of",
-            None => "which is this machine's host name: add a [[node]] for this machine, or set --node or KAFKA_NODE_NAME to one of",
-        };
-        let names: Vec<&str> = nodes.iter().take(20).map(|node| node.name.as_str()).collect();
-        let what =
-            format!("no [[node]] is named \"{}\", {why} {}", tried.join("\" or \""), names.join(", "));
-        files.refuse(&[&["node", "0"]], &what)
-    })
 }
 
 /// A key for messages, such as `[kafka] port`.

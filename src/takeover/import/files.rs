@@ -13,7 +13,6 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::net::IpAddr;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,7 +22,7 @@ use nix::unistd::Group;
 
 use crate::checks::identity_file;
 use crate::checks::preflight::METADATA_LOG;
-use crate::config::full_then_short;
+use crate::config::{full_then_short, local_addresses};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::metadata_log;
 use crate::machine::proc::NODE_TAG;
@@ -318,17 +317,8 @@ impl Reader<'_> {
             let address = words.next().unwrap_or_default();
             found.hosts.extend(words.map(|name| (address.clone(), name)));
         }
-        // In `fib_trie`, the address is above the line that marks it as local (`host LOCAL`).
-        let mut address = "";
-        let routes = read("proc/net/fib_trie").unwrap_or_default();
-        for line in routes.lines() {
-            address = line.split_once("|-- ").map_or(address, |(_, address)| address.trim());
-            found.addresses.extend(line.contains("host LOCAL").then(|| address.parse::<IpAddr>().ok()).flatten());
-        }
-        for line in read("proc/net/if_inet6").unwrap_or_default().lines() {
-            let digits = line.split_whitespace().next().and_then(|digits| u128::from_str_radix(digits, 16).ok());
-            found.addresses.extend(digits.map(|digits| IpAddr::V6(digits.into())));
-        }
+        let [v4, v6] = ["proc/net/fib_trie", "proc/net/if_inet6"].map(|path| read(path).unwrap_or_default());
+        found.addresses.extend(local_addresses(&v4, &v6));
         found.memory = read("proc/meminfo").and_then(|text| {
             let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
             line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)
