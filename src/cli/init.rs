@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::config::{KRAFT_RELEASE, NewCluster, Source, ZOOKEEPER_RELEASE};
+use crate::config::{self, KRAFT_RELEASE, NewCluster, NewNode, Source, ZOOKEEPER_RELEASE};
 use crate::machine::host::HostRoot;
 use crate::machine::java;
 use crate::model::Role;
@@ -17,7 +17,7 @@ use super::{DEFAULT_CONFIG, Exit, print};
 /// Arguments of `kafka-node init`.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct InitArgs {
-    /// Host names of all machines; each must resolve on every node
+    /// All machines, each as a host name that resolves on every node, an IP address, or NAME=ADDRESS
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<String>,
     /// Use ZooKeeper in place of KRaft, for Kafka 2.6 to 3.9
@@ -31,31 +31,42 @@ pub(super) struct InitArgs {
 pub(super) fn init(source: &Source, args: &InitArgs) -> Exit {
     let path = std::path::absolute(&source.path).unwrap_or_else(|_| source.path.clone());
     let written = (!args.zookeeper).then(random_id).transpose().and_then(|id| {
-        write_new_cluster(&path, &NewCluster { hosts: &args.hosts, id: id.as_deref(), secured: args.secured })
+        let cluster = NewCluster { hosts: &args.hosts, id: id.as_deref(), secured: args.secured };
+        Ok((cluster.nodes()?, write_new_cluster(&path, &cluster)?))
     });
     match written {
-        Ok(copy) => {
+        Ok((nodes, copy)) => {
             let copy = copy.map(|copy| format!("; the former file, which set nothing, is {}", copy.display()));
-            print(&format!("wrote {}{}\n{}", path.display(), copy.unwrap_or_default(), next(source, &path, args)));
+            print(&format!(
+                "wrote {}{}\n{}",
+                path.display(),
+                copy.unwrap_or_default(),
+                next(source, &path, &nodes, args)
+            ));
             Exit::Yes
         }
         Err(error) => fail(Exit::No, &format!("error: {error}")),
     }
 }
 
-fn next(source: &Source, path: &Path, args: &InitArgs) -> String {
+fn next(source: &Source, path: &Path, nodes: &[NewNode], args: &InitArgs) -> String {
     let own_names = if source.node.is_some() { source.node.as_slice() } else { &source.host_names };
-    let is_here = |host: &String| own_names.iter().any(|name| name.eq_ignore_ascii_case(host));
+    let here = config::load(source).ok().map(|config| config.this_node().name.to_string());
     let (file, is_in_place) = (quoted(&path.to_string_lossy()), path == Path::new(DEFAULT_CONFIG));
     let mut lines = Vec::new();
-    if let Some(name) = own_names.first().filter(|_| !args.hosts.iter().any(is_here)) {
+    if let Some(name) = own_names.first()
+        && here.is_none()
+    {
         lines.push(format!("this machine, {name}, is not among the nodes; if it should be, correct its name there"));
     }
     let mut heading = Some("\nCopy it to the nodes; do not run init there:".to_owned());
-    for host in args.hosts.iter().filter(|host| !(is_in_place && is_here(host))) {
+    for NewNode { address, .. } in nodes.iter().filter(|node| !(is_in_place && here.as_ref() == Some(&node.name))) {
+        // scp needs the brackets of an IPv6 address, but ssh refuses them.
+        let host = address.trim_matches(['[', ']']);
+        let target = if host == address { address.clone() } else { quoted(address) };
         lines.extend(heading.take());
         lines.push(format!(
-            "  ssh root@{host} mkdir -p /etc/kafka-node/conf.d && scp {file} root@{host}:{DEFAULT_CONFIG}"
+            "  ssh root@{host} mkdir -p /etc/kafka-node/conf.d && scp {file} root@{target}:{DEFAULT_CONFIG}"
         ));
     }
     if args.secured {

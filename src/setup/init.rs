@@ -35,7 +35,7 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
         }
     }
     files.insert(0, (shown.clone(), text.clone().into_bytes()));
-    config::read(&files, cluster.hosts.first().map(String::as_str), &[]).map_err(reason)?;
+    config::read(&files, cluster.nodes()?.first().map(|node| node.name.as_str()), &[]).map_err(reason)?;
 
     let Some(old) = old else {
         // The group kafka may not exist yet, and the text has no secret.

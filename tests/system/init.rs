@@ -19,3 +19,23 @@ fn the_advised_release_runs_on_the_newest_java() {
         java 21; says 'setup --kafka 4'"#,
     );
 }
+
+#[test]
+fn a_machine_finds_its_node_in_the_file() {
+    on_machine(
+        r#"unshare --uts --net sh -eux <<'END'
+        hostname k2; ip link set lo up; ip address add 192.0.2.2/32 dev lo; export KAFKA_NODE_CONFIG=a.toml
+        is() {
+            name=$1; shift; rm -f a.toml; kafka-node init "$@" >said; test -z "$(grep 'not among' said)"
+            kafka-node setup --dry-run | grep "setup of $name:"
+        }
+        is k2.example.com k1.example.com k2.example.com
+        is ip-127-0-0-1 127.0.0.1
+        is ip-192-0-2-2 192.0.2.1 192.0.2.2
+        is b a=192.0.2.1 b=192.0.2.2
+        ip address del 192.0.2.2/32 dev lo
+        kafka-node run || code=$?; test $code = 78
+        NOTIFY_SOCKET=$PWD/none kafka-node run || code=$?; test $code = 75
+END"#,
+    );
+}

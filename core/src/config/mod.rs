@@ -56,7 +56,7 @@ pub(crate) use loopback::{LOGIN_KEY, PLANNED_USER, without_loopback};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
 pub(crate) use migration::AUTHORIZERS;
 pub use migration::rewritten;
-pub use new_cluster::{KRAFT_RELEASE, NewCluster, ZOOKEEPER_RELEASE};
+pub use new_cluster::{KRAFT_RELEASE, NewCluster, NewNode, ZOOKEEPER_RELEASE};
 pub use node_keys::node_keys;
 pub use notation::{WindowTimes, is_url, window_times};
 pub use origin::{Origin, Source, Texts};

@@ -3,7 +3,8 @@
 use std::fmt::Write;
 use std::net::IpAddr;
 
-use super::notation::is_host_name;
+use super::notation::{host, is_host_name};
+use super::this_node::ip;
 
 /// The releases that messages suggest: the latest tested ones with KRaft and with ZooKeeper.
 pub const KRAFT_RELEASE: &str = "4.4.0";
@@ -14,15 +15,41 @@ const MOST_COMBINED: usize = 6;
 /// The choices of the operator.
 #[derive(Clone, Copy, Debug)]
 pub struct NewCluster<'a> {
+    /// Each is a host name, an IP address, or `NAME=ADDRESS`.
     pub hosts: &'a [String],
     /// `None` for a cluster with ZooKeeper.
     pub id: Option<&'a str>,
     pub secured: bool,
 }
 
+/// One machine of a new cluster.
+#[derive(Clone, Debug)]
+pub struct NewNode {
+    pub name: String,
+    /// A host name or an IP address; that of IPv6 is in brackets.
+    pub address: String,
+}
+
 impl NewCluster<'_> {
+    /// The nodes, in the order of their ids. The error names an invalid host.
+    pub fn nodes(&self) -> Result<Vec<NewNode>, String> {
+        let mut nodes: Vec<NewNode> = Vec::new();
+        for word in self.hosts {
+            let node = NewNode::parse(word)?;
+            if nodes.iter().any(|earlier| earlier.name.eq_ignore_ascii_case(&node.name)) {
+                return Err(format!("{} is named twice", word.split('=').next().unwrap_or(word)));
+            }
+            if nodes.iter().any(|earlier| earlier.address.eq_ignore_ascii_case(&node.address)) {
+                return Err(format!("{} is named twice: each node needs an address of its own", node.address));
+            }
+            nodes.push(node);
+        }
+        Ok(nodes)
+    }
+
     /// The text of the file. The error names an invalid host.
     pub fn text(&self) -> Result<String, String> {
+        let nodes = self.nodes()?;
         let mut text =
             "# The same file on every node. After an edit, copy it to all nodes, and run: kafka-node apply\n\
              # All keys: man kafka-node.toml, or configuration.md of the manual\n"
@@ -37,8 +64,12 @@ impl NewCluster<'_> {
                  # Controllers can be added and removed. Needs Kafka 3.9 or later.\nquorum = \"dynamic\"\n"
             );
         }
-        text += "\n[kafka]\n# One directory for each disk.\nlog_dirs = [\"/data/kafka\"]\n\n\
-                 # Kafka's own properties, e.g. log.retention.hours = 72\n[kafka.properties]\n";
+        text += "\n[kafka]\n# One directory for each disk.\nlog_dirs = [\"/data/kafka\"]\n";
+        if nodes.iter().any(|node| node.address != node.name) {
+            text +=
+                "# Clients connect to the address of a node, so its name need not resolve.\nadvertised = \"address\"\n";
+        }
+        text += "\n# Kafka's own properties, e.g. log.retention.hours = 72\n[kafka.properties]\n";
         if self.hosts.len() >= 3 {
             text += "# An acknowledged record is on two brokers. Set 1 on a topic with fewer than three replicas.\n\
                      min.insync.replicas = 2\n";
@@ -49,16 +80,52 @@ impl NewCluster<'_> {
         }
         // A quorum of two fails twice as often as one member alone.
         let voters = if self.hosts.len() < 3 { 1 } else { 3 };
-        for (index, host) in self.hosts.iter().enumerate() {
-            if !is_host_name(host) || host.parse::<IpAddr>().is_ok() {
-                return Err(format!("{host:?} is not a host name: name each machine as the command hostname does"));
-            }
-            if self.hosts[..index].iter().any(|earlier| earlier.eq_ignore_ascii_case(host)) {
-                return Err(format!("{host} is named twice"));
-            }
+        for (index, NewNode { name, address }) in nodes.iter().enumerate() {
+            let address = if address == name { String::new() } else { format!("address = \"{address}\"\n") };
             let roles = if index < voters { "" } else { "roles = [\"kafka\"]    # only a broker\n" };
-            let _ = write!(text, "\n[[node]]\nname = \"{host}\"\nid = {}\n{roles}", index + 1);
+            let _ = write!(text, "\n[[node]]\nname = \"{name}\"\n{address}id = {}\n{roles}", index + 1);
         }
         Ok(text)
+    }
+}
+
+impl NewNode {
+    fn parse(word: &str) -> Result<NewNode, String> {
+        let refuse = |part: &str, advice: &str| format!("{part:?} is not a host name: {advice}");
+        if word.contains(',') {
+            return Err(refuse(word, "separate the machines with spaces, not with commas"));
+        }
+        if word.parse::<u64>().is_ok() {
+            return Err(refuse(
+                word,
+                "name the machines, not their number, as in kafka-node init kafkanode1 kafkanode2 kafkanode3",
+            ));
+        }
+        let (name, written) = word.split_once('=').map_or((None, word), |(name, address)| (Some(name), address));
+        let Some(address) = host(written) else {
+            let has_port = written
+                .rsplit_once(':')
+                .is_some_and(|(before, port)| host(before).is_some() && port.parse::<u16>().is_ok());
+            return Err(match has_port {
+                true => refuse(written, "leave out the port; [kafka] port sets it for all nodes"),
+                false => refuse(written, "give each machine as its host name, its IP address, or NAME=ADDRESS"),
+            });
+        };
+        let name = match (name, ip(&address)) {
+            (_, Some(ip)) if ip.is_unspecified() || ip.is_multicast() => {
+                return Err(format!(
+                    "{written} is not the address of one machine: give the address that clients connect to"
+                ));
+            }
+            (Some(name), _) if !is_host_name(name) || ip(name).is_some() => {
+                return Err(refuse(name, "NAME=ADDRESS begins with a name of letters, digits, hyphens and dots"));
+            }
+            (Some(name), _) => name.to_owned(),
+            // A numbered name such as node2 could be the host name of another one of the machines.
+            (None, Some(IpAddr::V4(ip))) => format!("ip-{ip}").replace('.', "-"),
+            (None, Some(IpAddr::V6(ip))) => format!("ip-{}", ip.segments().map(|part| format!("{part:x}")).join("-")),
+            (None, None) => address.clone(),
+        };
+        Ok(NewNode { name, address })
     }
 }

@@ -280,7 +280,7 @@ pub(super) fn tcp_port(listen: &str) -> Option<u16> {
 }
 
 /// A host name or an IP address without a port. An IPv6 address is returned in brackets, as `host:port` needs it.
-fn host(text: &str) -> Option<String> {
+pub(super) fn host(text: &str) -> Option<String> {
     let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if let Ok(address) = inner.unwrap_or(text).parse::<Ipv6Addr>() {
         return Some(format!("[{address}]"));

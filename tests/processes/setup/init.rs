@@ -77,7 +77,13 @@ fn nothing_of_an_operator_is_lost() {
         refused(old, "k1", "a.toml has a configuration already");
     }
     refused("", "k1 K1", "named twice");
-    for hosts in ["k1,k2", "127.0.0.1", "root@k1", "''"] {
+    refused("", "a=192.0.2.1 192.0.2.1", "an address of its own");
+    refused("", "k1,k2", "with spaces");
+    refused("", "k1, k2", "with spaces");
+    refused("", "3", "not their number");
+    refused("", "k1=192.0.2.1:9092", "leave out the port");
+    refused("", "0.0.0.0", "not the address of one machine");
+    for hosts in ["k1=", "=k1", "a=b=c", "192.0.2.1=k1", "192.0.2.400", "root@k1", "''"] {
         refused("", hosts, "is not a host name");
     }
     fs::write(&file, "# my notes\n[kafka]\n").expect("written");
@@ -88,5 +94,28 @@ fn nothing_of_an_operator_is_lost() {
     for own in ["node = [{ name = 'k1', id = 1 }]", "cluster.id = 'a'"] {
         fs::write(&drop_in, own).expect("written");
         refused(DEFAULT_FILE, "k1", "b.toml has a configuration already");
+    }
+}
+
+#[test]
+fn clients_and_ssh_get_the_addresses() {
+    for options in ["", "--secured", "--zookeeper"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("a.toml");
+        let (is_done, said) = init(&file, &format!("k1=192.0.2.1 192.0.2.2 2001:db8::3 k4.example.com {options}"));
+        assert!(is_done && said.contains("ssh root@2001:db8::3 ") && said.contains("root@'[2001:db8::3]':/"), "{said}");
+        let config = config::read(&[("a".to_owned(), text(&file))], Some("k1"), &[]).expect("valid");
+        let shown = |node: &config::Node| {
+            format!("{} {}", node.name, node.client_listener().expect("a listener").advertised.host)
+        };
+        assert_eq!(
+            config.nodes.iter().map(shown).collect::<Vec<_>>(),
+            [
+                "k1 192.0.2.1",
+                "ip-192-0-2-2 192.0.2.2",
+                "ip-2001-db8-0-0-0-0-0-3 [2001:db8::3]",
+                "k4.example.com k4.example.com"
+            ]
+        );
     }
 }
