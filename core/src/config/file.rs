@@ -20,6 +20,7 @@ use super::{DEFAULT_FILE, invisible};
 
 /// The largest file that is read, in bytes. A cluster of 255 nodes needs a tenth of it.
 pub const LARGEST_FILE: usize = 1024 * 1024;
+const PROPERTIES: &str = "[kafka.properties]";
 
 /// What is wrong with the configuration, as a text for the operator. Contains no secrets.
 #[derive(Clone, PartialEq, Eq)]
@@ -126,7 +127,10 @@ impl<'a> File<'a> {
     pub fn parse(name: &'a str, text: &'a str) -> Result<File<'a>, ConfigError> {
         let table = DeTable::parse(text).map_err(|error| {
             let span = error.span().unwrap_or_default();
-            let hint = invisible::in_syntax(text, span.start).unwrap_or_default();
+            let hint = match error.message() {
+                "duplicate key" => duplicate_hint(text, span.start),
+                _ => invisible::in_syntax(text, span.start).unwrap_or_default(),
+            };
             ConfigError::at(name, &hidden_by_words(text), span, &format!("invalid TOML: {}{hint}", error.message()))
         })?;
         let mut file = File { name, text, root: Spanned::new(table.span(), DeValue::Table(table.into_inner())) };
@@ -193,6 +197,22 @@ impl<'a> File<'a> {
     }
 }
 
+/// The remedy for a table or a key that `text` has for the second time at the offset `at`.
+fn duplicate_hint(text: &str, at: usize) -> String {
+    let start = text.get(..at).and_then(|before| before.rfind('\n')).map_or(0, |end| end + 1);
+    let bare = |line: &str| line.split('#').next().unwrap_or_default().replace([' ', '\t', '"', '\''], "");
+    let line = bare(text[start..].lines().next().unwrap_or_default());
+    if !line.starts_with('[') {
+        return "; this table has the key already: keep only one of the two".to_owned();
+    }
+    if line.trim_matches(['[', ']']) == "node" {
+        return "; begin every node with [[node]], in double brackets".to_owned();
+    }
+    let first = text[..start].lines().zip(1..).filter(|(earlier, _)| bare(earlier) == line).last();
+    let place = first.map_or("earlier in the file".to_owned(), |(_, number)| format!("in line {number}"));
+    format!("; this table already begins {place}: move these keys there, and remove this header")
+}
+
 /// The position of an error, and the message.
 type InvalidValue = (Range<usize>, String);
 
@@ -210,8 +230,9 @@ fn prepare(source: &str, tables: &mut DeTable<'_>) -> Result<(), InvalidValue> {
             }
             (_, DeValue::Table(_)) => {}
             (name, _) => {
+                let table = if name.contains('.') { PROPERTIES } else { "[kafka]" };
                 let what = format!(
-                    "the key \"{name}\" is not in a table: write each key below a table header in single brackets, such as [kafka]"
+                    "the key \"{name}\" is not in a table: write each key below a table header in single brackets, such as {table}"
                 );
                 return Err((key.span(), what));
             }
@@ -247,6 +268,12 @@ fn prepare_node_keys(source: &str, node: &mut DeTable<'_>) -> Result<(), Invalid
             continue;
         }
         if let Some((key, _)) = keys.iter().find(|(key, _)| !allowed.contains(&key.get_ref().as_ref())) {
+            // Some properties begin with the name of a table, such as `controller.quorum.fetch.timeout.ms`.
+            let after = source.get(key.span().end..).unwrap_or_default();
+            if after.starts_with('.') && ["controller", "zookeeper"].contains(&table.as_ref()) {
+                let what = format!("a [[node]] has no such key; Kafka's own settings belong under {PROPERTIES}");
+                return Err((key.span(), what));
+            }
             let what = format!(
                 "a [[node]] cannot set {table}.{}: write it below [{table}]; of that table, only these keys can differ by node: {}",
                 key.get_ref(),
@@ -288,7 +315,7 @@ pub(super) fn tables<'f, 'a: 'f>(files: impl IntoIterator<Item = &'f File<'a>>) 
             Some((message, key)) => {
                 format!("{key}: {message}{}", properties_hint(key, message, after).unwrap_or_default())
             }
-            None => text.trim_end().to_owned(),
+            None => format!("{}{}", text.trim_end(), properties_hint("", &text, after).unwrap_or_default()),
         };
         last.map_or_else(|| ConfigError::new(&what), |file| file.refuse(error.span().unwrap_or_default(), &what))
     })
@@ -297,15 +324,34 @@ pub(super) fn tables<'f, 'a: 'f>(files: impl IntoIterator<Item = &'f File<'a>>) 
 /// Says where a property belongs, if `message` is about an unknown key that looks like one. `after` is the text
 /// that follows the key: of `num.partitions` without quotes, only `num` is the key.
 fn properties_hint(table: &str, message: &str, after: &str) -> Option<String> {
+    // Of `advertised.listeners`, the first part is a key of kafka-node.
+    if table.ends_with(".advertised`") && after.starts_with(".listeners") {
+        return Some(format!("; Kafka's own settings belong under {PROPERTIES}"));
+    }
     let key = message.strip_prefix("unknown key `")?.split('`').next()?;
-    let has_dot = key.contains('.') || after.starts_with('.');
+    let is_header = after.chars().find(|c| ['=', ']'].contains(c)) == Some(']');
+    let has_dot = !is_header && (key.contains('.') || after.starts_with('.'));
     let table = table.trim_matches('`');
-    let program = match table {
-        "kafka" | "controller" if has_dot => "Kafka",
-        "zookeeper" if has_dot || key.contains(char::is_uppercase) => "ZooKeeper",
+    let (program, home) = match table {
+        // These are tables of kafka-node with which no property of Kafka begins.
+        _ if ["watchdog", "stop", "reboot", "paths", "readiness", "http"].contains(&key) => return None,
+        "zookeeper" if has_dot => {
+            return Some(format!(
+                "; ZooKeeper's own settings belong under [zookeeper.properties], and Kafka's under {PROPERTIES}"
+            ));
+        }
+        "zookeeper" if key.contains(char::is_uppercase) => ("ZooKeeper", "[zookeeper.properties]".to_owned()),
+        "controller" if has_dot => {
+            ("Kafka", format!("{PROPERTIES}, or under [controller.properties] for the controllers alone"))
+        }
+        "node" if has_dot => (
+            "Kafka",
+            format!("{PROPERTIES}: move the line there, or begin it with \"properties.\" for this node alone"),
+        ),
+        _ if has_dot => ("Kafka", PROPERTIES.to_owned()),
         _ => return None,
     };
-    Some(format!("; {program}'s own settings belong under [{table}.properties]"))
+    Some(format!("; {program}'s own settings belong under {home}"))
 }
 
 /// Overrides `under` key by key; a list is replaced as a whole.

@@ -103,3 +103,34 @@ fn an_invisible_character_is_named() {
         assert!(!error(line).contains("invisible"), "{}", error(line));
     }
 }
+
+#[test]
+fn a_pasted_example_gets_a_remedy() {
+    let file = format!("[kafka]\n[kafka.properties] # ours\n{NODE}");
+    let has = |text: String, remedy: &str| {
+        for text in [text.replace('\n', "\r\n"), text] {
+            let error = read(text.as_bytes()).expect_err(&text).to_string();
+            assert!(error.contains(remedy) && !error.contains("geheim"), "{text}\n{error}");
+        }
+    };
+    has(format!("{file}[kafka]\nheap = '1g'\n"), "already begins in line 1: move these keys there");
+    has(format!("{file} [ kafka.properties ]\n"), "already begins in line 2");
+    has(format!("kafka.heap = '1g'\n{file}"), "already begins earlier in the file");
+    has(format!("{file}[node]\n"), "in double brackets");
+    has(format!("{file}id = 2\n"), "keep only one");
+    for property in [
+        "num.io.threads = 8",
+        "\"num.io.threads\" = 8",
+        "log.retention.hours = 72",
+        "ssl.key.password = 'geheim'",
+        "zookeeper.session.timeout.ms = 9000",
+    ] {
+        has(format!("{property}\n{file}"), "[kafka.properties]");
+        for table in ["", "[security]", "[cluster]", "[controller]", "[zookeeper]"] {
+            has(format!("{file}{table}\n{property}\n"), "under [kafka.properties]");
+        }
+    }
+    has(format!("{file}controller.quorum.fetch.timeout.ms = 1\n"), "under [kafka.properties]");
+    has(format!("{file}advertised.listeners = 'PLAINTEXT://a:1'\n"), "under [kafka.properties]");
+    read(format!("{file}properties.num.io.threads = 8\n").as_bytes()).expect("the remedy for one node");
+}
