@@ -93,6 +93,11 @@ case $* in
 *show*) printf 'LoadState=loaded\nActiveState=%s\nMainPID=%s\n' "$STATE" "$(echo "$STATE" | grep -cx active)" ;;
 *is-enabled*) echo enabled ;;
 *preview) grep -q retention "$2" && [ "$HOST" = k3 ] && echo 'it deletes orders' && exit 1; exit 0 ;;
+*check*) code=directory-missing
+  grep -q eight "$2" && [ "$HOST" = k3 ] && code=setting-refused
+  [ "$STATE" = active -o -e "$(dirname "$0")/$HOST.kafka" ] || code=kafka-home
+  echo '{"findings": [{"code": "'$code'", "weight": "refuse", "text": "a", "remedy": "b"}]}'; exit 1 ;;
+*draft\ setup*) touch "$(dirname "$0")/$HOST.kafka"; echo '{"steps": []}' ;;
 setup*) echo "$HOST $*" >>"$(dirname "$0")/calls"
   grep -q cluster "$(dirname "$0")/$HOST.toml" && state=already || state=left
   echo '{"steps": [{"what": "[cluster] id in a", "deeds": [], "words": "it is not set", "state": "'$state'"}]}' ;;
@@ -173,6 +178,19 @@ fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
     assert!(failure.contains("This cannot be undone: it deletes orders."), "{failure}");
     assert_eq!(calls(&dir), ["k2 apply --dry-run --json"]);
     assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json");
+}
+
+#[test]
+fn what_kafka_refuses_on_one_host_reaches_no_host() {
+    let config = json!({ "kafka": { "properties": { "num.io.threads": "eight" } } });
+    let variables = json!({ "kafka_node_config": config, "kafka_node_allow_irreversible": true }).to_string();
+    for running in [&["k1", "k2", "k3"][..], &[]] {
+        let (dir, failure) = play("configure", running, &["--extra-vars", &variables]);
+        assert!(failure.contains("No host got the new configuration. setting-refused: a; b."), "{failure}");
+        let files = fs::read_dir(dir.path()).expect("a directory").flatten().map(|file| file.file_name());
+        assert_eq!(files.filter(|name| name.to_string_lossy().contains(".toml")).count(), 0);
+        assert_eq!(dir.path().join("k3.kafka").exists(), running.is_empty());
+    }
 }
 
 #[test]

@@ -98,7 +98,7 @@ const ALL: [Scenario; 53] = [
     ("takeover-combined", 1200, takeover::combined),
     ("readme", 900, readme::kraft),
     ("readme-zookeeper", 2400, readme::zookeeper),
-    ("ansible", 1500, ansible::role),
+    ("ansible", 1800, ansible::role),
     ("upgrade", 420, package::upgrade),
     ("remove", 300, package::remove),
 ];

@@ -64,11 +64,9 @@
   when: kafka_node_certs | length > 0
 
 # A node loads the file at its next boot, so the question comes before any host has it.
-- name: Check that the change can be undone
-  ansible.builtin.import_tasks: preview.yml
-  when:
-    - not ansible_check_mode and not kafka_node_allow_irreversible | bool
-    - kafka_node_runs | bool and kafka_node_present.stat.checksum | default('') != kafka_node_digest
+- name: Check that Kafka accepts the change, and that it can be undone
+  ansible.builtin.import_tasks: draft.yml
+  when: not ansible_check_mode and kafka_node_present.stat.checksum | default('') != kafka_node_digest
 
 - name: Write the configuration
   ansible.builtin.template:
@@ -77,17 +75,12 @@
     owner: root
     group: "{{ kafka_node_owner.group }}"
     mode: "0640"
-    # 78 is the exit code for an invalid configuration. The next task reports other problems.
-    validate: /bin/sh -c 'kafka-node --config "$0" setup --dry-run >/dev/null; test $? -ne 78' %s
   # It may contain passwords.
   diff: false
 
 - name: Prepare directories, Kafka and the firewall
   ansible.builtin.command:
-    argv: "{{ ['kafka-node', 'setup', '--json', '--yes'] + release + sha512 }}"
-  vars:
-    release: "{{ ['--kafka', kafka_node_release] if kafka_node_kafka else [] }}"
-    sha512: "{{ ['--sha512', kafka_node_kafka_sha512] if kafka_node_kafka and kafka_node_kafka_sha512 else [] }}"
+    argv: "{{ ['kafka-node'] + kafka_node_setup_arguments }}"
   register: kafka_node_setup
   changed_when: kafka_node_setup.rc == 0 and 'change' in (kafka_node_setup.stdout | from_json).steps | map(attribute='state')
   when: not ansible_check_mode

@@ -23,3 +23,13 @@ kafka_node_bundle: "{{ kafka_node_config.security.bundle | default('/etc/kafka-n
 kafka_node_owner:
   user: kafka
   group: kafka
+kafka_node_setup_arguments: >-
+  {{ ['setup', '--json', '--yes'] + (['--kafka', kafka_node_release] if kafka_node_kafka else [])
+     + (['--sha512', kafka_node_kafka_sha512] if kafka_node_kafka and kafka_node_kafka_sha512 else []) }}
+kafka_node_missing_id: >-
+  {{ (kafka_node_first_setup.stdout | default('{}', true) | from_json).steps | default([])
+     | selectattr('what', 'match', '.cluster. id') | selectattr('state', 'eq', 'left') | list }}
+# The refusals of kafka-node check that keep a file from the hosts. Others, such as a missing directory or a failed disk,
+# must not: setup or the change itself may be their repair.
+kafka_node_codes_of_settings:
+  [setting-refused, jvm-refuses, heap-too-small, keystore-unset, plugin-class-missing, replicas-too-many, java, kafka-home]

@@ -18,7 +18,7 @@ use crate::testbed::bed::{Bed, Kafka};
 use crate::testbed::{self, install};
 
 /// The first run; then under load a run without changes, a changed heap, a change that needs only a reload, and a new
-/// package.
+/// package. A property that Kafka refuses is tried on the empty hosts, and under load.
 pub fn role(bed: &Bed<'_>) -> Result<String> {
     fetch::programs(bed.task, &[ANSIBLE], "the scenario runs the role")?;
     testbed::recreate(bed)?;
@@ -46,6 +46,9 @@ pub fn role(bed: &Bed<'_>) -> Result<String> {
             "reboot": { "settle": "5s" },
         },
     });
+    refused_property(bed, &variables)?;
+    // That run has installed the package and Kafka.
+    testbed::recreate(bed)?;
     let begun = Instant::now();
     play(bed, &variables, &[])?;
     let first = seconds(begun.elapsed());
@@ -68,7 +71,7 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
     let file = || bed.node(1).shell("sha256sum /etc/kafka-node/kafka-node.toml");
     let valid = file()?;
     for (size, options, expected) in
-        [("much", &[][..], "failed to validate"), ("400m", &["--limit=kafkanode1"], "all hosts")]
+        [("much", &[][..], "No host got the new configuration"), ("400m", &["--limit=kafkanode1"], "all hosts")]
     {
         *variables.pointer_mut(heap).context(heap)? = json!(size);
         let refusal = play(bed, variables, options).err().map(|error| format!("{error:#}")).unwrap_or_default();
@@ -77,6 +80,7 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
             "heap {size} with {options:?} is not refused: {refusal}"
         );
     }
+    refused_property(bed, variables)?;
     ensure!(jvms()? == before, "a JVM restarted without a valid change");
 
     play(bed, variables, &[])?;
@@ -91,6 +95,22 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
 
     variables["kafka_node_package"] = json!(next_release(bed, Family::Deb)?);
     in_place(bed, || play(bed, variables, &[]).map(|_| ()))
+}
+
+/// The role must fail at once with Kafka's reason, and leave the property in no file.
+fn refused_property(bed: &Bed<'_>, variables: &Value) -> Result<()> {
+    let mut variables = variables.clone();
+    variables["kafka_node_config"]["kafka"]["properties"]["num.io.threads"] = json!("eight");
+    let refusal = play(bed, &variables, &[]).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    ensure!(
+        refusal.contains("refuses num.io.threads") && !refusal.contains("RETRYING"),
+        "num.io.threads = eight is not refused at once: {refusal}"
+    );
+    bed.nodes().try_for_each(|node| {
+        let files = node.shell("grep -rl 'num.io.threads.*eight' /etc/kafka-node || test $? = 1")?;
+        ensure!(files.is_empty(), "{node} has the refused property in {files}");
+        Ok(())
+    })
 }
 
 /// Runs the playbook, and returns its output.
