@@ -101,7 +101,10 @@ case $* in
 setup*) echo "$HOST $*" >>"$(dirname "$0")/calls"
   grep -q cluster "$(dirname "$0")/$HOST.toml" && state=already || state=left
   echo '{"steps": [{"what": "[cluster] id in a", "deeds": [], "words": "it is not set", "state": "'$state'"}]}' ;;
-*) echo "$HOST $*" >>"$(dirname "$0")/calls"; echo "{\"changed\": true, \"steps\": [{}], \"irreversible\": [$LOSS]}" ;;
+*) echo "$HOST $*" >>"$(dirname "$0")/calls"
+  code=$(echo "$REFUSALS," | cut -d, -f"$(wc -l <"$(dirname "$0")/calls")")
+  [ -n "$code" ] && echo '{"refusals": [{"code": "'$code'"}]}' && exit 1
+  echo "{\"changed\": true, \"steps\": [{}], \"irreversible\": [$LOSS]}" ;;
 esac
 "#;
 
@@ -139,6 +142,7 @@ fn play_in(dir: TempDir, tasks: &str, running: &[&str], options: &[&str]) -> (Te
         "PATH": "{{ playbook_dir }}:/usr/bin:/bin",
         "HOST": "{{ inventory_hostname }}",
         "LOSS": "{{ loss | default('') }}",
+        "REFUSALS": "{{ codes | default('') }}",
         "STATE": "{{ 'active' if kafka_node_runs else 'inactive' }}",
     });
     let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": tasks } }]);
@@ -191,6 +195,13 @@ fn what_kafka_refuses_on_one_host_reaches_no_host() {
         assert_eq!(files.filter(|name| name.to_string_lossy().contains(".toml")).count(), 0);
         assert_eq!(dir.path().join("k3.kafka").exists(), running.is_empty());
     }
+}
+
+#[test]
+fn the_role_waits_for_a_silent_node_but_does_not_retry_a_refusal() {
+    let (dir, failure) = play("apply", &["k1", "k2", "k3"], &["--extra-vars=codes=node-silent,setting-refused"]);
+    assert!(failure.contains("setting-refused"), "{failure}");
+    assert_eq!(calls(&dir), ["k2 apply --dry-run --json"; 2]);
 }
 
 #[test]

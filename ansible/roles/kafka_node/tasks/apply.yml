@@ -28,7 +28,10 @@
       ansible.builtin.command: kafka-node apply --dry-run --json
       changed_when: false
       register: kafka_node_accepted
-      until: kafka_node_accepted.rc == 0
+      vars:
+        # kafka-node 0.4.0 prints no codes.
+        refusals: "{{ (kafka_node_accepted.stdout | default('{}', true) | from_json).refusals | default([]) }}"
+      until: kafka_node_accepted.rc in [0, 2, 78] or refusals | rejectattr('code', 'in', kafka_node_codes_of_waiting) | list | length > 0
       retries: 12
       delay: 5
       when: not ansible_check_mode and applies | bool

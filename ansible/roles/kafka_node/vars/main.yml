@@ -33,3 +33,19 @@ kafka_node_missing_id: >-
 # must not: setup or the change itself may be their repair.
 kafka_node_codes_of_settings:
   [setting-refused, jvm-refuses, heap-too-small, keystore-unset, plugin-class-missing, replicas-too-many, java, kafka-home]
+# The refusals of kafka-node apply that can end without an operator.
+kafka_node_codes_of_waiting:
+  - cluster-unavailable
+  - quorum-down
+  - layout-unreadable
+  - node-silent
+  - node-not-examined
+  - node-unresolved
+  - broker-down
+  - other-command
+  - change-in-progress
+  - upgrade-in-progress
+  - roll-in-progress
+  - moves-cancelling
+  - moves-foreign
+  - move-hindered
