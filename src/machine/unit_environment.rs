@@ -10,6 +10,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
+use crate::plan::environment_file::assignments;
+
 use super::host::HostRoot;
 use super::root_only;
 
@@ -41,13 +43,5 @@ pub(crate) fn untrusted(root: &HostRoot) -> Vec<(&'static str, String)> {
 fn read(root: &HostRoot) -> BTreeMap<String, String> {
     let trusted = FILES.into_iter().filter(|file| root_only::require(root, Path::new(file)).is_ok());
     let texts: Vec<String> = trusted.filter_map(|file| fs::read_to_string(root.at(file)).ok()).collect();
-    texts.iter().flat_map(|text| text.lines()).filter_map(assignment).collect()
-}
-
-/// Parses `NAME=value`, with or without quotes. The name of a comment begins with `#` or `;`, so no variable has it.
-fn assignment(line: &str) -> Option<(String, String)> {
-    let (name, value) = line.split_once('=')?;
-    let value = value.trim();
-    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-    Some((name.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
+    texts.iter().flat_map(|text| assignments(text)).collect()
 }

@@ -8,6 +8,7 @@ mod controller;
 mod describe;
 pub mod diff;
 pub mod dynamic;
+pub mod environment_file;
 pub mod features;
 pub mod firewall;
 pub mod inter_broker;

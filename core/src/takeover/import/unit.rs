@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::plan::environment_file::assignments;
 use crate::plan::unit_file::unit_lines;
 use crate::takeover::command::recognized;
 use crate::takeover::service::{Jvm, ServiceManager};
@@ -43,7 +44,7 @@ pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBu
     for file in values("EnvironmentFile") {
         let path = PathBuf::from(file.trim_start_matches('-'));
         match read(&path) {
-            Some(text) => environment.extend(variables(&text)),
+            Some(text) => environment.extend(assignments(&text).into_iter().filter(|(name, _)| is_name(name))),
             None => needs.extend((!file.starts_with('-')).then_some(path)),
         }
     }
@@ -232,31 +233,4 @@ pub fn words(text: &str) -> Vec<String> {
     }
     words.extend(word);
     words
-}
-
-/// The variables of an `EnvironmentFile=`. A value without quotes extends to the end of its line. A line that begins
-/// with `export` is ignored, because `export NAME` is not a valid name.
-fn variables(text: &str) -> Vec<(String, String)> {
-    let text = text.replace('\r', "").replace("\\\n", "");
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';']));
-    let mut found = Vec::new();
-    while let Some(line) = lines.next() {
-        let Some((name, value)) = line.split_once('=') else { continue };
-        let mut value = value.trim_start().to_owned();
-        match ['"', '\''].into_iter().find(|quote| value.starts_with(*quote)) {
-            Some(quote) => {
-                // A value in quotes may have several lines.
-                while value.matches(quote).count() < 2
-                    && let Some(line) = lines.next()
-                {
-                    value = format!("{value}\n{line}");
-                }
-                let inner = value.strip_prefix(quote).and_then(|value| value.strip_suffix(quote)).unwrap_or(&value);
-                value = inner.replace("\\\"", "\"");
-            }
-            None => value.retain(|c| c != '\\'),
-        }
-        found.extend(is_name(name.trim_end()).then(|| (name.trim_end().to_owned(), value)));
-    }
-    found
 }
