@@ -473,18 +473,18 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
     };
     common::forward_log_events();
     // These belong to a supervisor, whose environment is that of its start.
-    let is_of_supervisor = matches!(
-        command,
-        Command::Run
-            | Command::Check { reload: true, .. }
-            | Command::Child
-            | Command::ProbeDisks
-            | Command::Sweep { .. }
-    );
-    if !is_of_supervisor {
-        unit_environment::adopt(&HostRoot::machine());
+    let keeps_environment = match command {
+        Command::Run | Command::Child | Command::ProbeDisks | Command::Sweep { now: false } => true,
+        Command::UpgradeWork | Command::Share { .. } | Command::ElectLeaders => true,
+        // systemd sets this variable for ExecReload=.
+        Command::Check { reload: true, .. } => variable("MAINPID").is_some(),
+        _ => false,
+    };
+    if !keeps_environment {
+        unit_environment::adopt(&HostRoot::machine(), line.source.named_path().as_deref(), DEFAULT_CONFIG);
     }
-    match command {
+    let judges_java = matches!(command, Command::Check { .. } | Command::Plan { .. } | Command::Init(_));
+    let exit = match command {
         Command::Run => run::run(&line.source),
         Command::Check { reload: true, .. } => run::check_reload(&line.source),
         Command::Check { json, .. } => with_config(&line.source, |config| check::check(config, json)),
@@ -538,27 +538,35 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),
         Command::Restart(_) => fail(Exit::Usage, &help::use_systemctl("restart")),
         Command::Reload(_) => fail(Exit::Usage, &help::use_systemctl("reload")),
+    };
+    if judges_java || exit == Exit::BadConfig {
+        unit_environment::warnings().iter().for_each(|text| print_error(&format!("warning: {text}")));
     }
+    exit
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
 }
 
 impl SourceArgs {
     /// The command line takes precedence over the environment, and that over the files of the unit. An empty variable
     /// counts as unset.
     fn resolve(&self) -> Source {
-        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-        let path = self.config.clone().or_else(|| variable("KAFKA_NODE_CONFIG").map(PathBuf::from));
+        let path = self.named_path().or_else(|| unit_environment::adopted("KAFKA_NODE_CONFIG").map(PathBuf::from));
         let path = path.unwrap_or_else(|| DEFAULT_CONFIG.into());
         let mut node = self.node.clone();
         node = node.or_else(|| variable("KAFKA_NODE_NAME").map(|name| name.to_string_lossy().into_owned()));
-        // Another configuration has other nodes.
-        if path.as_os_str() == unit_environment::adopted("KAFKA_NODE_CONFIG").as_deref().unwrap_or(DEFAULT_CONFIG) {
-            node = node.or_else(|| unit_environment::adopted("KAFKA_NODE_NAME"));
-        }
+        node = node.or_else(|| unit_environment::adopted("KAFKA_NODE_NAME"));
         Source {
             path,
             node,
             host_names: config::full_then_short(&fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default()),
         }
+    }
+
+    fn named_path(&self) -> Option<PathBuf> {
+        self.config.clone().or_else(|| variable("KAFKA_NODE_CONFIG").map(PathBuf::from))
     }
 
     /// Identifies the configuration file and the node, so that a later start finds the JVMs of an earlier one.

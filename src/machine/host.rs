@@ -56,11 +56,7 @@ impl HostRoot {
 
     pub fn machine() -> HostRoot {
         let names = ["JAVA_HOME", "PATH", "LANG", "LC_ALL", "TZ"];
-        let value = |key: &str| match std::env::var(key).ok().filter(|value| !value.is_empty()) {
-            None if key == "JAVA_HOME" => unit_environment::adopted(key),
-            own => own,
-        };
-        let environment = names.into_iter().filter_map(|key| Some((key.to_string(), value(key)?)));
+        let environment = names.into_iter().filter_map(|key| Some((key.to_string(), unit_environment::for_jvms(key)?)));
         HostRoot { root: PathBuf::from("/"), environment: environment.collect() }
     }
 

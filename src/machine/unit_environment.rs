@@ -11,23 +11,54 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use crate::plan::environment_file::assignments;
+use crate::plan::unit_file::unit_lines;
 
 use super::host::HostRoot;
 use super::root_only;
 
 /// In the order of the units. The later file wins.
 const FILES: [&str; 2] = ["/etc/sysconfig/kafka-node", "/etc/default/kafka-node"];
+/// The variables whose loss makes a command judge another node or Java.
+const OURS: [&str; 3] = ["KAFKA_NODE_CONFIG", "KAFKA_NODE_NAME", "JAVA_HOME"];
+/// Other files, each also with its drop-ins, in which an operator can give the service a variable.
+const OF_SYSTEMD: [&str; 2] = ["/etc/systemd/system.conf", "/etc/systemd/system/kafka-node.service"];
 
-static ADOPTED: OnceLock<BTreeMap<String, String>> = OnceLock::new();
+static ADOPTED: OnceLock<UnitEnvironment> = OnceLock::new();
 
-/// Reads the files for [`adopted`]. The supervisor does not call this: after a reload it must be the same node.
-pub(crate) fn adopt(root: &HostRoot) {
-    ADOPTED.get_or_init(|| read(root));
+#[derive(Default)]
+struct UnitEnvironment {
+    variables: BTreeMap<String, String>,
+    /// The service gets no JAVA_HOME besides that in `variables`.
+    is_complete: bool,
+    warnings: Vec<String>,
+}
+
+/// Reads the files for [`adopted`], unless the operator has `named` another configuration than that of the service,
+/// which has other nodes. The supervisor does not call this: after a reload it must be the same node.
+pub(crate) fn adopt(root: &HostRoot, named: Option<&Path>, default_config: &str) {
+    let found = read(root);
+    let of_service = Path::new(found.variables.get("KAFKA_NODE_CONFIG").map_or(default_config, String::as_str));
+    if named.is_none_or(|named| is_version_of(named, of_service)) {
+        ADOPTED.get_or_init(|| found);
+    }
 }
 
 /// The value of a variable in the files, if this process has adopted them.
 pub(crate) fn adopted(name: &str) -> Option<String> {
-    ADOPTED.get()?.get(name).filter(|value| !value.is_empty()).cloned()
+    ADOPTED.get()?.variables.get(name).cloned()
+}
+
+/// The value with which the JVMs are planned. The files come first, because the service does not see the shell.
+pub(super) fn for_jvms(name: &str) -> Option<String> {
+    if name == "JAVA_HOME" && ADOPTED.get().is_some_and(|found| found.is_complete) {
+        return adopted(name);
+    }
+    adopted(name).or_else(|| own(name))
+}
+
+/// What the operator has set, but this command does not use.
+pub(crate) fn warnings() -> &'static [String] {
+    ADOPTED.get().map_or(&[], |found| &found.warnings)
 }
 
 /// For each file that another user than root can change or create: why.
@@ -40,8 +71,65 @@ pub(crate) fn untrusted(root: &HostRoot) -> Vec<(&'static str, String)> {
 }
 
 /// Leaves out a file that another user can change, because root would run the Java that it names.
-fn read(root: &HostRoot) -> BTreeMap<String, String> {
-    let trusted = FILES.into_iter().filter(|file| root_only::require(root, Path::new(file)).is_ok());
-    let texts: Vec<String> = trusted.filter_map(|file| fs::read_to_string(root.at(file)).ok()).collect();
-    texts.iter().flat_map(|text| assignments(text)).collect()
+fn read(root: &HostRoot) -> UnitEnvironment {
+    let is_complete = root.at("/run/systemd/system").exists() && !has_other_sources(root);
+    let mut found = UnitEnvironment { is_complete, ..UnitEnvironment::default() };
+    for file in FILES.into_iter().filter(|file| root.at(file).is_file()) {
+        let trusted = root_only::require(root, Path::new(file));
+        match trusted.and_then(|()| fs::read(root.at(file)).map_err(|error| error.kind().to_string())) {
+            Ok(bytes) => {
+                for (name, value) in assignments(&String::from_utf8_lossy(&bytes)) {
+                    found.warnings.extend(ignored_line(file, &name));
+                    found.variables.insert(name, value);
+                }
+            }
+            Err(reason) => {
+                found.is_complete = false;
+                found
+                    .warnings
+                    .push(format!("{file} was not read, so the service may have another node name or Java: {reason}"));
+            }
+        }
+    }
+    found.variables.retain(|_, value| !value.is_empty());
+    if found.is_complete && own("JAVA_HOME").is_some() && !found.variables.contains_key("JAVA_HOME") {
+        let file = FILES.into_iter().rfind(|file| root.at(file).exists()).unwrap_or(FILES[1]);
+        found
+            .warnings
+            .push(format!("the service does not see this shell's JAVA_HOME; to run that Java, set it in {file}"));
+    }
+    found
+}
+
+fn own(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The warning if `written` is meant as one of our variables, but is no valid name.
+fn ignored_line(file: &str, written: &str) -> Option<String> {
+    let (name, remedy) = match written.trim_start_matches('\u{feff}').strip_prefix("export ") {
+        Some(name) => (name.trim(), "remove the word export"),
+        None => (written.strip_prefix('\u{feff}')?, "save the file without a byte order mark"),
+    };
+    OURS.contains(&name).then(|| format!("systemd ignores {name} in {file}: {remedy}"))
+}
+
+/// Whether systemd's own files may give the service a JAVA_HOME.
+fn has_other_sources(root: &HostRoot) -> bool {
+    let drop_ins = OF_SYSTEMD.iter().filter_map(|file| fs::read_dir(root.at(format!("{file}.d"))).ok());
+    let mut files = drop_ins.flatten().flatten().map(|entry| entry.path()).chain(OF_SYSTEMD.map(|file| root.at(file)));
+    let is_source = |line: &str| {
+        line.contains("JAVA_HOME")
+            || line.starts_with("EnvironmentFile") && !FILES.iter().any(|file| line.ends_with(file))
+    };
+    files.any(|file| match fs::read_to_string(&file) {
+        Ok(text) => unit_lines(&text).iter().any(|(_, line)| is_source(line)),
+        Err(_) => file.exists(),
+    })
+}
+
+/// Whether `named` is the file `config`, or a draft beside it with one more extension, such as `kafka-node.toml.new`.
+fn is_version_of(named: &Path, config: &Path) -> bool {
+    let real = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    [real(named), real(&named.with_extension(""))].contains(&real(config))
 }

@@ -9,6 +9,7 @@ mod ansible;
 #[path = "../support/builder.rs"]
 mod builder;
 mod download;
+mod environment;
 mod firewall;
 mod init;
 mod java;
