@@ -42,7 +42,9 @@ pub(super) fn find(
     let names: Vec<&str> = host_names.iter().take(count).map(String::as_str).collect();
     let addresses: Vec<IpAddr> = host_names.iter().skip(count).filter_map(|name| ip(name)).collect();
     let is_own = |host: &str| names.iter().any(|name| name.eq_ignore_ascii_case(host));
-    let has_own_label = |host: &str| ip(host).is_none() && host.split('.').next().is_some_and(is_own);
+    // A machine in another domain, such as a clone for tests, is another machine.
+    let has_domain = names.first().is_some_and(|name| name.trim_end_matches(".localdomain").contains('.'));
+    let has_own_label = |host: &str| !has_domain && ip(host).is_none() && host.split('.').next().is_some_and(is_own);
     // Every machine has the loopback addresses, so they do not tell nodes apart.
     let address_of = |node: &Node| ip(&node.address).filter(|address| nodes.len() == 1 || !address.is_loopback());
     names.iter().find_map(|name| named(name))
@@ -78,6 +80,8 @@ mod tests {
     fn a_machine_is_the_node_with_its_name_or_else_the_only_one_that_fits() {
         for (nodes, machine, expected) in [
             ("k1.example.com K2.example.com", "k2", Some(2)),
+            ("k1.prod.example k2.prod.example", "k2.staging.example k2", None),
+            ("k1.example.com k2.example.com", "k2.localdomain k2", Some(2)),
             ("k1.example.com k1", "k1", Some(2)),
             ("k.a.example k.b.example", "k", None),
             ("k.a.example k.b.example", "k.b.example k", Some(2)),
