@@ -7,6 +7,7 @@ mod security;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use crate::checks::{Finding, Weight};
 use crate::config::{Config, ConfigError, Origin};
@@ -55,7 +56,9 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
 
 /// At a boot, the address by which this machine finds its node may come late, and systemd does not restart after 78.
 fn fail_to_load(error: &ConfigError) -> Exit {
-    let may_pass = error.lacks_address && std::env::var_os("NOTIFY_SOCKET").is_some();
+    const LATEST_ADDRESS: Duration = Duration::from_secs(15 * 60);
+    let has_just_booted = host::uptime().is_some_and(|uptime| uptime < LATEST_ADDRESS);
+    let may_pass = error.lacks_address && has_just_booted && std::env::var_os("NOTIFY_SOCKET").is_some();
     fail(if may_pass { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
 }
 
