@@ -29,6 +29,7 @@ use crate::machine::host::{HostRoot, meminfo};
 use crate::machine::mounts::{mount_of, mounts};
 use crate::machine::programs::{self, Programs};
 use crate::machine::unit_environment;
+use crate::machine::unit_environment::{DROP_INS, UNITS};
 use crate::model::{NodeName, Role};
 use crate::plan::Plan;
 
@@ -45,16 +46,6 @@ const CONNECT_LIMIT: Duration = Duration::from_millis(600);
 
 /// The permission bit with which all users can read a file.
 const EVERYONE_READS: u32 = 0o004;
-/// Where systemd looks for units. A unit in one directory hides units of the same name in later directories.
-const UNITS: [&str; 5] = [
-    "/etc/systemd/system",
-    "/run/systemd/system",
-    "/usr/local/lib/systemd/system",
-    "/usr/lib/systemd/system",
-    "/lib/systemd/system",
-];
-/// Directories with the drop-ins of all services, and with those of kafka-node.
-const DROP_INS: [&str; 2] = ["service.d", "kafka-node.service.d"];
 
 /// How to examine the machine. Tests use a directory with files instead.
 #[derive(Clone, Debug)]

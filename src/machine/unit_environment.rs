@@ -20,8 +20,16 @@ use super::root_only;
 const FILES: [&str; 2] = ["/etc/sysconfig/kafka-node", "/etc/default/kafka-node"];
 /// The variables whose loss makes a command judge another node or Java.
 const OURS: [&str; 3] = ["KAFKA_NODE_CONFIG", "KAFKA_NODE_NAME", "JAVA_HOME"];
-/// Other files, each also with its drop-ins, in which an operator can give the service a variable.
-const OF_SYSTEMD: [&str; 2] = ["/etc/systemd/system.conf", "/etc/systemd/system/kafka-node.service"];
+/// Where systemd looks for units. A unit in one directory hides units of the same name in later directories.
+pub(crate) const UNITS: [&str; 5] = [
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
+/// Directories with the drop-ins of all services, and with those of kafka-node.
+pub(crate) const DROP_INS: [&str; 2] = ["service.d", "kafka-node.service.d"];
 
 static ADOPTED: OnceLock<UnitEnvironment> = OnceLock::new();
 
@@ -72,7 +80,8 @@ pub(crate) fn untrusted(root: &HostRoot) -> Vec<(&'static str, String)> {
 
 /// Leaves out a file that another user can change, because root would run the Java that it names.
 fn read(root: &HostRoot) -> UnitEnvironment {
-    let is_complete = root.at("/run/systemd/system").exists() && !has_other_sources(root);
+    let has_unit = units().any(|unit| root.at(unit).is_file());
+    let is_complete = root.at("/run/systemd/system").exists() && has_unit && !has_other_sources(root);
     let mut found = UnitEnvironment { is_complete, ..UnitEnvironment::default() };
     for file in FILES.into_iter().filter(|file| root.at(file).is_file()) {
         let trusted = root_only::require(root, Path::new(file));
@@ -114,10 +123,17 @@ fn ignored_line(file: &str, written: &str) -> Option<String> {
     OURS.contains(&name).then(|| format!("systemd ignores {name} in {file}: {remedy}"))
 }
 
+fn units() -> impl Iterator<Item = String> {
+    UNITS.iter().map(|directory| format!("{directory}/kafka-node.service"))
+}
+
 /// Whether systemd's own files may give the service a JAVA_HOME.
 fn has_other_sources(root: &HostRoot) -> bool {
-    let drop_ins = OF_SYSTEMD.iter().filter_map(|file| fs::read_dir(root.at(format!("{file}.d"))).ok());
-    let mut files = drop_ins.flatten().flatten().map(|entry| entry.path()).chain(OF_SYSTEMD.map(|file| root.at(file)));
+    const MANAGER: &str = "/etc/systemd/system.conf";
+    let of_unit = UNITS.iter().flat_map(|directory| DROP_INS.map(|folder| format!("{directory}/{folder}")));
+    let folders = of_unit.chain([format!("{MANAGER}.d")]).filter_map(|folder| fs::read_dir(root.at(folder)).ok());
+    let main_files = units().chain([MANAGER.to_owned()]).map(|file| root.at(file));
+    let mut files = folders.flatten().flatten().map(|entry| entry.path()).chain(main_files);
     let is_source = |line: &str| {
         line.contains("JAVA_HOME")
             || line.starts_with("EnvironmentFile") && !FILES.iter().any(|file| line.ends_with(file))

@@ -21,9 +21,11 @@ fn a_command_judges_the_java_of_the_service() {
     on_machine(
         r#"export JAVA_HOME=/mnt/shell; says /mnt/shell/bin kafka-node plan
         mkdir -p /run/systemd/system /etc/systemd/system/kafka-node.service.d
+        says /mnt/shell/bin kafka-node plan; echo '[Service]' >/etc/systemd/system/kafka-node.service
         says /usr/lib/jvm/a/bin kafka-node plan; says "does not see this shell's JAVA_HOME" kafka-node plan
         printf '[Service]\nEnvironment=JAVA_HOME=/mnt/shell\n' >/etc/systemd/system/kafka-node.service.d/a.conf
         says /mnt/shell/bin kafka-node plan
+        mv /etc/systemd/system/kafka-node.service.d /run/systemd/system/service.d; says /mnt/shell/bin kafka-node plan
         printf '# M\374nchen\r\nJAVA_HOME="/mnt"/unit\r\n' >>$env; says /mnt/unit/bin kafka-node plan"#,
     );
 }
