@@ -32,7 +32,23 @@ kafka_node_missing_id: >-
 # The refusals of kafka-node check that keep a file from the hosts. Others, such as a missing directory or a failed disk,
 # must not: setup or the change itself may be their repair.
 kafka_node_codes_of_settings:
-  [setting-refused, jvm-refuses, heap-too-small, keystore-unset, plugin-class-missing, replicas-too-many, java, kafka-home]
+  - setting-refused
+  - configuration
+  - jvm-refuses
+  - heap-too-small
+  - keystore-unset
+  - plugin-class-missing
+  - replicas-too-many
+  - java
+  - kafka-home
+  - metadata-log-moved
+  - zookeeper-data-moved
+  - controller-moved
+  - directories-unsupported
+  - identity-cluster
+  - identity-broker
+  - identity-myid
+  - security-cancelled
 # The refusals of kafka-node apply that can end without an operator.
 kafka_node_codes_of_waiting:
   - cluster-unavailable
