@@ -34,6 +34,30 @@
       until: kafka_node_accepted.rc in [0, 2, 78] or refusals | rejectattr('code', 'in', kafka_node_codes_of_waiting) | list | length > 0
       retries: 12
       delay: 5
+      ignore_errors: true
+      when: not ansible_check_mode and applies | bool
+
+    # Only the whole cluster can judge some edits, such as of a static quorum. A node would load them at its next boot.
+    - name: Put the former configuration back after a refusal
+      ansible.builtin.copy:
+        content: "{{ kafka_node_former.content | b64decode | string }}"
+        dest: "{{ kafka_node_file }}"
+        owner: root
+        group: "{{ kafka_node_owner.group }}"
+        mode: "0640"
+      diff: false
+      no_log: true
+      vars:
+        answer: "{{ hostvars[kafka_node_staying | first].kafka_node_accepted.stdout | default('{}', true) | from_json }}"
+      when:
+        - kafka_node_former.content is defined
+        - answer.refusals | default([]) | rejectattr('code', 'in', kafka_node_codes_of_waiting) | list | length > 0
+
+    - name: Stop unless kafka-node accepts the configuration
+      ansible.builtin.assert:
+        that: kafka_node_accepted.rc == 0
+        fail_msg: "{{ kafka_node_accepted.stderr }} {{ kafka_node_accepted.stdout }}"
+        quiet: true
       when: not ansible_check_mode and applies | bool
 
     - name: Stop before steps that cannot be undone

@@ -68,6 +68,13 @@
   ansible.builtin.import_tasks: draft.yml
   when: not ansible_check_mode and kafka_node_present.stat.checksum | default('') != kafka_node_digest
 
+- name: Remember the configuration of a node that runs
+  ansible.builtin.slurp:
+    src: "{{ kafka_node_file }}"
+  register: kafka_node_former
+  no_log: true
+  when: kafka_node_runs | bool and kafka_node_present.stat.checksum | default(kafka_node_digest) != kafka_node_digest
+
 - name: Write the configuration
   ansible.builtin.template:
     src: kafka-node.toml.j2

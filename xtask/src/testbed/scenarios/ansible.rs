@@ -81,6 +81,14 @@ fn change(bed: &Bed<'_>, variables: &mut Value, load: &mut Load) -> Result<()> {
         );
     }
     refused_property(bed, variables)?;
+    // Only a running supervisor refuses this edit, so the hosts get the file first.
+    let mut moved = variables.clone();
+    moved["kafka_node_config"]["paths"] = json!({ "state_dir": "/var/lib/kafka-node-moved" });
+    let refusal = play(bed, &moved, &[]).err().map(|error| format!("{error:#}")).unwrap_or_default();
+    ensure!(refusal.contains("state-dir-changed"), "another state_dir is not refused: {refusal}");
+    for node in bed.nodes() {
+        ensure!(node.shell("sha256sum /etc/kafka-node/kafka-node.toml")? == valid, "{node} keeps the refused file");
+    }
     ensure!(jvms()? == before, "a JVM restarted without a valid change");
 
     play(bed, variables, &[])?;
