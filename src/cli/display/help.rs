@@ -9,9 +9,9 @@ use clap::error::{ContextKind, ContextValue, Error};
 /// The commands by purpose, in the order of `--help` and of the manual.
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot", "support"]),
-    ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover"]),
+    ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover", "warm"]),
     ("Install", &["init", "setup", "cert", "import", "takeover"]),
-    ("Used by systemd", &["run", "sweep", "warm"]),
+    ("Used by systemd", &["run", "sweep"]),
 ];
 
 /// Each line appears in the help of the command or subcommand that it names.
