@@ -32,6 +32,7 @@ pub mod runtime;
 pub mod security;
 pub mod setup;
 pub mod takeover;
+pub(crate) mod trial;
 pub mod upgrade;
 pub mod workflow;
 

@@ -70,6 +70,9 @@ pub fn to_resolve(config: &Config, files: &[(String, Fact<String>)]) -> Vec<Path
 /// each setting at fault. `files` are the unit and its drop-ins in systemd's order. If there are none, the package's
 /// own unit is checked, and the findings are only warnings.
 pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts: &UnitFacts) -> Vec<Finding> {
+    if config.is_trial() {
+        return Vec::new();
+    }
     let unit = UnitSettings::read(files);
     let max_weight = if unit.is_some() { Refuse } else { Warn };
     let packaged = || UnitSettings::read(&[("kafka-node.service of the package".to_owned(), Ok(PACKAGED.to_owned()))]);
@@ -233,4 +236,21 @@ fn finding(setting: &Setting, paths: Vec<Forbidden>, read_write: &str, max_weigh
 fn quoted(path: &Path) -> String {
     let text = path.display().to_string().replace('%', "%%");
     if text.contains(char::is_whitespace) { format!("\"{text}\"") } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{TRIAL_DROP_IN, read};
+
+    #[test]
+    fn the_unit_forbids_a_home_directory_to_the_service_but_not_to_try() {
+        let is_forbidden = |drop_in: &str| {
+            let main = ("main".to_owned(), "[[node]]\nname = 'a'\nid = 1");
+            let files = [main, (drop_in.to_owned(), "kafka.log_dirs = ['/home/a/kafka']")];
+            let config = read(&files, Some("a"), &[]).expect("a configuration");
+            !forbidden_paths(&config, &[("unit".to_owned(), Ok(PACKAGED.to_owned()))], &UnitFacts::default()).is_empty()
+        };
+        assert_eq!(["conf.d/a.toml", TRIAL_DROP_IN].map(is_forbidden), [true, false]);
+    }
 }

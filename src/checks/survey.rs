@@ -72,7 +72,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
     let segments = query(access, config, |_, config| segments(config));
     let clock =
         query(access, config, |access, _| programs::clock_synchronized(&access.root, (access.programs)().as_mut()));
-    let unit = unit(root);
+    let unit = unit_of(root, config);
     let user = service_user(&unit).filter(|_| access.as_root);
     let closed = query(access, config, move |_, config| user.map(|user| closed_paths(config, &user)));
     let files = unit.clone();
@@ -167,6 +167,11 @@ fn query<T: Send + 'static>(
 fn read(root: &HostRoot, path: &str) -> Fact<String> {
     let bytes = fs::read(root.at(path)).map_err(|error| format!("{path}: {error}"))?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// As [`unit`], unless no unit runs this configuration.
+pub(crate) fn unit_of(root: &HostRoot, config: &Config) -> Vec<(String, Fact<String>)> {
+    if config.is_trial() { Vec::new() } else { unit(root) }
 }
 
 /// The unit and its drop-ins with their paths, in systemd's order.

@@ -32,6 +32,9 @@ const SETTINGS: [(&[&str], &str, Option<&str>); 14] = [
 
 /// All findings about the unit.
 pub(super) fn judge(plan: &Plan, survey: &Survey, unit: Option<&UnitSettings>, found: &mut Findings) {
+    if plan.config.is_trial() {
+        return;
+    }
     for (_, text) in &survey.unit {
         found.known("the content of a drop-in of the unit", text);
     }

@@ -21,6 +21,7 @@ use clap::Args;
 use crate::config::{self, JournalChoice};
 use crate::logs::Origin;
 use crate::model::{Priority, RunId};
+use crate::trial::log_file;
 
 use super::common::{fail, print_remark};
 use super::{Exit, SourceArgs};
@@ -88,13 +89,16 @@ pub(super) fn logs(source: &SourceArgs, mut args: LogsArgs) -> Exit {
         args.services.push(service);
         args.boot = Some(None);
     }
+    // An invalid configuration must not hide the journal.
+    let source = source.resolve();
+    let config = if args.directory.is_none() { config::load(&source).ok() } else { None };
+    if let Some(config) = config.as_ref().filter(|config| config.is_trial()) {
+        let file = log_file(&source.path, config);
+        return fail(Exit::Unavailable, &format!("kafka-node try does not use the journal: read {}", file.display()));
+    }
     let (places, choice) = match &args.directory {
         Some(directory) => (vec![directory.clone()], JournalChoice::Journal),
-        // An invalid configuration must not hide the journal.
-        None => (
-            PLACES.map(PathBuf::from).to_vec(),
-            config::load(&source.resolve()).map_or(JournalChoice::Auto, |config| config.log.journal),
-        ),
+        None => (PLACES.map(PathBuf::from).to_vec(), config.map_or(JournalChoice::Auto, |config| config.log.journal)),
     };
     match access(&places) {
         Access::Readable if choice == JournalChoice::Stderr => print_remark(Priority::Warning, PLAIN_TEXT_NOTE),

@@ -36,6 +36,7 @@ mod stop;
 mod support;
 mod takeover;
 mod timeline;
+mod trial;
 mod upgrade;
 mod verify;
 mod warm;
@@ -215,6 +216,18 @@ Exit codes:
   1   a check failed
   69  no response from any server")]
     Verify(verify::VerifyArgs),
+    /// Run Kafka on this machine until Ctrl-C, without root or a configuration
+    ///
+    /// Needs Java. Downloads Kafka once into ~/.cache/kafka-node/try, starts the cluster of init on the loopback
+    /// addresses, and prints how to use it. Without --dir, its data is deleted at the end.
+    #[command(after_help = "\
+Exit codes:
+  0   stopped on request; no process is left
+  1   Java is missing, a port is in use, or the download or a node failed")]
+    Try(trial::TryArgs),
+    /// Run a node until the process with this pid exits; only kafka-node try runs this command
+    #[command(hide = true)]
+    TryNode { parent: u32 },
     /// Write the configuration of a new cluster
     ///
     /// Run it once, and copy the file to the other nodes; it prints the next commands. The cluster gets KRaft with a
@@ -476,6 +489,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
     let keeps_environment = match command {
         Command::Run | Command::Child | Command::ProbeDisks | Command::Sweep { now: false } => true,
         Command::UpgradeWork | Command::Share { .. } | Command::ElectLeaders => true,
+        Command::Try(_) | Command::TryNode { .. } => true,
         // systemd sets this variable for ExecReload=.
         Command::Check { reload: true, .. } => variable("MAINPID").is_some(),
         _ => false,
@@ -504,6 +518,11 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         }),
         Command::Logs(args) => logs::logs(&line.source, args),
         Command::Verify(args) => with_running(&line.source, |config| verify::verify(&config, &args)),
+        Command::Try(_) if line.source.config.is_some() || line.source.node.is_some() => {
+            fail(Exit::Usage, "error: try writes its own configuration; did you mean --dir or --nodes?")
+        }
+        Command::Try(args) => trial::run(args),
+        Command::TryNode { parent } => trial::node(&line.source.resolve(), parent),
         Command::Init(args) => init::init(&line.source.resolve(), &args),
         Command::Setup(args) => setup::setup_from_files(&line.source, args),
         Command::SetupUnit => setup_unit::serve(line.source.resolve()),

@@ -48,6 +48,9 @@ pub(super) struct RebootArgs {
 }
 
 pub(super) fn reboot(config: &Config, args: &RebootArgs) -> Exit {
+    if config.is_trial() {
+        return super::trial::refuse("reboot");
+    }
     if !args.dry_run && !as_root() {
         return fail(Exit::No, "a reboot needs root: sudo kafka-node reboot; --dry-run does not need it");
     }

@@ -100,6 +100,7 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
     }
     with_store(config, async |store| match &verb {
         Roll::Restart(args) => begin(config, store, RollVerb::Restart, args).await,
+        Roll::Reboot(_) if config.is_trial() => super::trial::refuse("roll reboot"),
         Roll::Reboot(args) => begin(config, store, RollVerb::Reboot, args).await,
         Roll::Reload(args) => begin(config, store, RollVerb::Reload, args).await,
         Roll::Status(args) if args.watch => follow(config, store, None).await,

@@ -3,7 +3,6 @@
 //! Effects: through `setup`, changes the machine; the terminal.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde::Serialize;
 
@@ -18,15 +17,12 @@ use crate::machine::programs::SystemPrograms;
 use crate::machine::unit_environment;
 use crate::model::{MigrationPhase, Priority};
 use crate::setup::{
-    Download, IdOffer, Machine, Outcome, Request, SetupStep, State, checksum, lock, named_version, offer_id,
-    own_program, will_migrate,
+    Download, IdOffer, Machine, Outcome, PROGRAM_LIMIT, Request, SetupStep, State, checksum, lock, named_version,
+    offer_id, own_program, will_migrate,
 };
 
 use super::common::{confirm, fail, print_remark};
 use super::{Exit, SourceArgs, print, with_config};
-
-/// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
-pub(super) const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 
 /// Arguments of `kafka-node setup`.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -101,6 +97,9 @@ pub(super) fn setup_from_files(files: &SourceArgs, args: SetupArgs) -> Exit {
 }
 
 pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
+    if config.is_trial() {
+        return super::trial::refuse("setup");
+    }
     // With root's 077 the service could not enter the directories above its own. Files with secrets have their own modes.
     umask(Mode::from_bits_truncate(0o022));
     if args.json && !args.yes && !args.dry_run {

@@ -11,12 +11,11 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::HostRoot;
 use crate::machine::programs::SystemPrograms;
 use crate::model::Priority;
-use crate::setup::{lock, undelivered, unit};
+use crate::setup::{PROGRAM_LIMIT, lock, undelivered, unit};
 use crate::workflow::setup::{NodeSetup, REQUEST_BYTES, UnitReply, UnitRequest};
 
 use super::Exit;
 use super::common::{block_on, fail, print, print_remark};
-use super::setup::PROGRAM_LIMIT;
 
 /// How long a request waits for another setup, such as the download that an earlier request has begun.
 const LOCK_LIMIT: Duration = Duration::from_secs(60);

@@ -46,7 +46,7 @@ pub(super) fn own_directories(case: &Case<'_>) -> Vec<Finding> {
 fn rights_outside(plan: &Plan, occasion: Occasion) -> Rights {
     let is_foreign = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.uid() != geteuid().as_raw());
     let paths = &plan.config.paths;
-    match service_user(&survey::unit(&HostRoot::machine())) {
+    match service_user(&survey::unit_of(&HostRoot::machine(), &plan.config)) {
         // A takeover gives the directories to the service.
         _ if occasion == Occasion::Takeover => Rights::Unknown,
         Some(user) if as_root() && user != "root" => Rights::OfUser(user),

@@ -191,7 +191,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
     let mut warnings = config.warnings.clone();
     let plan = facts.ok().map(|mut facts| {
         // Root runs the check for the user that runs the service.
-        let user = service_user(&survey::unit(&access.root)).filter(|_| access.as_root);
+        let user = service_user(&survey::unit_of(&access.root, &config)).filter(|_| access.as_root);
         facts.user = user.unwrap_or(facts.user);
         plan::make(config, facts)
     });

@@ -77,6 +77,13 @@ pub fn is_running(pid: i32) -> bool {
     stat(pid).is_ok_and(|stat| stat.lives())
 }
 
+/// Whether this process ignores SIGHUP, as under nohup. That signal has the lowest bit of the mask.
+pub(crate) fn ignores_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1)
+}
+
 /// The kernel's random id of this boot.
 pub fn boot_id() -> io::Result<String> {
     const FILE: &str = "/proc/sys/kernel/random/boot_id";

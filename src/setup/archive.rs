@@ -58,6 +58,11 @@ pub(super) fn archive(path: &Path, programs: &mut dyn Programs) -> Result<Archiv
     Ok(Archive { sha512, version, files })
 }
 
+/// The version of the release in an archive, whatever the name of the file says.
+pub(crate) fn version_in_archive(path: &Path, programs: &mut dyn Programs) -> Result<String, String> {
+    archive(path, programs).map(|archive| archive.version)
+}
+
 /// Names the usual mistakes, for which sha512sum and tar have no helpful message.
 pub(super) fn check_gzip(path: &Path) -> Result<(), String> {
     let help = "--kafka takes an archive, a URL, or a version such as 4.4.0";

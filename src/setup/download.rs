@@ -21,7 +21,7 @@ const MAX_CHECKSUM_BYTES: u64 = 1 << 20;
 /// A release to download.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Download {
-    pub(super) version: String,
+    pub(crate) version: String,
     /// The places of the archive, in the order in which they are tried.
     pub(super) urls: Vec<String>,
     /// `--sha512`. Without it, the checksum is in the file `.sha512` beside the archive.
@@ -75,7 +75,7 @@ impl Download {
             }
         }
         Err(format!(
-            "cannot download Kafka {}:\n  {}\n  help: [kafka] mirrors names other servers, and --kafka also takes an archive",
+            "cannot download Kafka {}:\n  {}\n  help: --kafka also takes a URL or an archive; on a node, [kafka] mirrors names other servers",
             self.version,
             errors.join("\n  ")
         ))

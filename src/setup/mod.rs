@@ -26,6 +26,7 @@ pub mod unit;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -39,7 +40,7 @@ use crate::machine::programs::Programs;
 use crate::model::Version;
 use crate::plan::separate_metadata_dir;
 
-pub(crate) use archive::checksum;
+pub(crate) use archive::{checksum, version_in_archive};
 pub(crate) use cluster_id::random_id;
 pub use cluster_id::{IdOffer, offer_id};
 pub use download::Download;
@@ -51,6 +52,8 @@ pub use step::{Outcome, SetupStep, State};
 
 use step::Action;
 
+/// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
+pub(crate) const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
 /// Mode of the directories for records, logs and partitions: the service can write, and its group can read.
 const PRIVATE_MODE: u32 = 0o750;
 /// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control
@@ -114,6 +117,17 @@ impl<'a> Machine<'a> {
         steps.extend(self.own_name());
         steps.push(self.firewall());
         steps
+    }
+
+    /// Executes only the steps for the release of Kafka, which need no root where the user can write.
+    pub(crate) fn install_release(&mut self) -> Result<(), String> {
+        let mut steps = release::steps(self);
+        if let Some(step) = steps.iter().find(|step| step.state == State::Cannot) {
+            return Err(format!("{}: {}", step.what, step.words));
+        }
+        // The start that follows checks the result.
+        self.perform_and_check(&mut steps, &mut |_| {}, |_| Vec::new());
+        steps.into_iter().find_map(|step| step.error).map_or(Ok(()), Err)
     }
 
     /// Returns every directory of this node: the path, the maximum permission bits, and the key that names the

@@ -43,6 +43,7 @@ const FOLDERS: &[&str] = &[
     "inspection",
     "setup",
     "takeover",
+    "trial",
     "runtime",
     "cli",
 ];

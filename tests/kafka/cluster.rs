@@ -13,6 +13,7 @@ mod pseudo_terminal;
 mod rest;
 mod single;
 mod terminal;
+mod trial;
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

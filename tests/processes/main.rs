@@ -21,3 +21,4 @@ mod release;
 mod run;
 mod setup;
 mod terminal;
+mod trial;

@@ -38,6 +38,7 @@ mod secret;
 mod secret_files;
 pub mod security;
 mod this_node;
+mod trial;
 mod valid;
 mod zookeeper_ports;
 
@@ -70,6 +71,7 @@ pub use secret::{
 pub(crate) use secret_files::FROM_FILE;
 pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets, unread, why_unread};
 pub use this_node::local_addresses;
+pub use trial::{TRIAL_DROP_IN, TrialCluster};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
     KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig, StopConfig,

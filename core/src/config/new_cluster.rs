@@ -49,6 +49,11 @@ impl NewCluster<'_> {
 
     /// The text of the file. The error names an invalid host.
     pub fn text(&self) -> Result<String, String> {
+        self.text_with("# One directory for each disk.\nlog_dirs = [\"/data/kafka\"]\n")
+    }
+
+    /// The same with other keys in `[kafka]`.
+    pub(super) fn text_with(&self, kafka_keys: &str) -> Result<String, String> {
         let nodes = self.nodes()?;
         let mut text =
             "# The same file on every node. After an edit, copy it to all nodes, and run: kafka-node apply\n\
@@ -64,7 +69,7 @@ impl NewCluster<'_> {
                  # Controllers can be added and removed. Needs Kafka 3.9 or later.\nquorum = \"dynamic\"\n"
             );
         }
-        text += "\n[kafka]\n# One directory for each disk.\nlog_dirs = [\"/data/kafka\"]\n";
+        let _ = write!(text, "\n[kafka]\n{kafka_keys}");
         if nodes.iter().any(|node| node.address != node.name) {
             text +=
                 "# Clients connect to the address of a node, so its name need not resolve.\nadvertised = \"address\"\n";

@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, Error};
 pub const GROUPS: [(&str, &[&str]); 4] = [
     ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot", "support"]),
     ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover", "warm"]),
-    ("Install", &["init", "setup", "cert", "import", "takeover"]),
+    ("Install", &["try", "init", "setup", "cert", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep"]),
 ];
 
@@ -70,6 +70,8 @@ backup /var/backups/kafka-node/backup.tar
 recover --dry-run
 recover --lost kafkanode1
 recover --lost kafkanode2 --lost kafkanode3
+try
+try --nodes 3 --dir kafka-data
 init kafkanode1 kafkanode2 kafkanode3
 init k1=10.0.2.4 k2=10.0.2.5 k3=10.0.2.6
 setup --kafka 4.4.0
