@@ -1,4 +1,4 @@
-# Rules for Prometheus's JMX exporter in a broker (docs/monitoring.md).
+# Rules for Prometheus's JMX exporter in a broker (docs/guides/monitoring.md).
 # It reads only these MBeans, so the number of series does not grow with topics and partitions.
 includeObjectNames:
   - "kafka.server:type=BrokerTopicMetrics,name=*"

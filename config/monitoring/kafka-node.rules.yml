@@ -1,4 +1,4 @@
-# Alerts on kafka-node. /usr/share/doc/kafka-node/docs/monitoring.md says what to do about each.
+# Alerts on kafka-node. /usr/share/doc/kafka-node/docs/guides/monitoring.md says what to do about each.
 groups:
   - name: kafka-node
     rules:

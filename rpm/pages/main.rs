@@ -77,8 +77,8 @@ fn whole(command: &Command) -> io::Result<Vec<u8>> {
         ),
         ("/var/lib/kafka-node", "records of running JVMs, history, GC logs, heap dumps"),
         ("/run/kafka-node", "control socket of kafka-node"),
-        ("/usr/share/doc/kafka-node/docs/troubleshooting.md", "what to do when a node is not ready"),
-        ("/usr/share/doc/kafka-node/docs/codes.md", "every code, with its meaning and what to do"),
+        ("/usr/share/doc/kafka-node/docs/guides/troubleshooting.md", "what to do when a node is not ready"),
+        ("/usr/share/doc/kafka-node/docs/reference/codes.md", "every code, with its meaning and what to do"),
     ];
     let mut text = Roff::new();
     text.control("SH", ["FILES"]);

@@ -1,8 +1,8 @@
 //! The guards: the only findings that hold back the start of a service (ADR 1).
 //!
 //! A guard needs proof that the start would lose data or cannot succeed; anything less is a warning. It holds back one
-//! service, the supervisor looks again every second, and an operator can override it. `docs/codes.md` has the table of
-//! this file.
+//! service, the supervisor looks again every second, and an operator can override it. `docs/reference/codes.md` has the
+//! table of this file.
 
 use std::path::Path;
 
@@ -126,7 +126,7 @@ guards! {
         By("set `[controller] quorum = \"static\"`, and reload");
     MemberEmpty: "quorum-member-empty", Wait,
         LosesData("a member without data also votes for one that missed the last changes"),
-        By("[`start-empty`](failures.md#a-quorum-member-without-data)");
+        By("[`start-empty`](lost-data.md#a-quorum-member-without-data)");
     ReplicasLost: "replicas-lost", Wait,
         LosesData("Kafka could elect the broker without its records, and the other replicas would truncate theirs"),
         Ignore;
@@ -135,7 +135,7 @@ guards! {
         By("move the broker's `__cluster_metadata-0` away, as the message says");
     ControllerOlder: "controller-older", Refuse,
         LosesData("the controller would lead without changes that a broker has seen committed"),
-        By("[`start-empty`](failures.md#older-metadata)");
+        By("[`start-empty`](lost-data.md#older-metadata)");
 }
 
 /// Makes a [`Finding`] hold back its service. Only [`Guard::holds`] creates one.

@@ -88,7 +88,7 @@ pub enum Weight {
 /// One finding. People see one line with the problem and one with the remedy; scripts get JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// A stable code for scripts: codes are added, never changed. `docs/codes.md` has a line for each.
+    /// A stable code for scripts: codes are added, never changed. `docs/reference/codes.md` has a line for each.
     pub code: &'static str,
     /// The service that the finding concerns; `None` for the node.
     #[serde(rename = "service")]

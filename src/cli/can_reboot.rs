@@ -83,7 +83,7 @@ pub(super) fn cause_lines(cause: &Finding) -> [String; 2] {
     [format!("{}: {}", cause.code, cause.text), format!("  help: {}", cause.remedy)]
 }
 
-/// What an operator can do about a denial. `docs/codes.md` has more, by the same code.
+/// What an operator can do about a denial. `docs/reference/codes.md` has more, by the same code.
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
         Denial::ViewUnread { .. } => {

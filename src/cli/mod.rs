@@ -111,7 +111,8 @@ Exit codes:
   0   both services shut down cleanly
   1   a service did not shut down cleanly, or kafka-node failed
   3   stopped by kafka-node stop, cleanly or not; systemd does not restart it
-  75  another kafka-node already runs this node, or a mount with Java or Kafka is missing
+  75  another kafka-node already runs this node, a mount with Java or Kafka is missing,
+      or just after a boot the address by which this machine finds its node
   78  the configuration is invalid, or this machine cannot run the node, and no JVM is running")]
     Run,
     /// Check whether this node can start
@@ -649,8 +650,8 @@ fn as_running(config: &Config) -> Config {
     config.as_running(&started::running(config))
 }
 
-/// The definition of the command line, from which the manual pages, the completions and `docs/commands.md` are
-/// generated.
+/// The definition of the command line, from which the manual pages, the completions and `docs/reference/commands.md`
+/// are generated.
 pub fn command() -> clap::Command {
     help::with_help(CommandLine::command())
 }

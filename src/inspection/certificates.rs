@@ -85,7 +85,8 @@ pub(crate) fn certificate_finding(certificate: &ListenerCertificate, now: i64) -
             Some(Finding::new(Weight::Advise, "certificate-dynamic", text, remedy))
         }
         (None, ..) => problem.as_ref().map(|limit| {
-            let remedy = "if kafka-node has no access, use a store that it supports (docs/security-reference.md)";
+            let remedy =
+                "if kafka-node has no access, use a store that it supports (docs/reference/security-reference.md)";
             Finding::new(Weight::Advise, "certificate-unsupported", format!("{place}: {limit}"), remedy)
         }),
     }

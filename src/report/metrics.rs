@@ -1,8 +1,8 @@
 //! The report in the format of Prometheus: one table of metrics, each with the function that reads its values from the
 //! report. `http` serves the text at `/metrics`. Pure.
 //!
-//! `docs/monitoring.md` is generated from the table. No label can have an unlimited number of values, so there are none
-//! for clients, and none for topics except for the few partitions that a loss names.
+//! `docs/reference/metrics.md` is generated from the table. No label can have an unlimited number of values, so there
+//! are none for clients, and none for topics except for the few partitions that a loss names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,5 @@
-//! `docs/codes.md` is generated from `docs/development/codes.toml`, which must have exactly the codes of the program.
+//! `docs/reference/codes.md` is generated from `docs/development/codes.toml`, which must have exactly the codes of the
+//! program.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -136,11 +137,14 @@ fn the_page_of_codes_is_fresh() {
             writeln!(page, "| `{}` | {meaning} | {remedy} |", codes.replace(' ', "`, `")).expect("text");
         }
     }
-    let path = in_repository("docs/codes.md");
+    let path = in_repository("docs/reference/codes.md");
     if std::env::var_os("UPDATE").is_some() {
-        fs::write(&path, &page).expect("docs/codes.md");
+        fs::write(&path, &page).expect("docs/reference/codes.md");
     }
-    assert!(fs::read_to_string(path).is_ok_and(|present| present == page), "stale: UPDATE=1 writes docs/codes.md");
+    assert!(
+        fs::read_to_string(path).is_ok_and(|present| present == page),
+        "stale: UPDATE=1 writes docs/reference/codes.md"
+    );
 }
 
 fn of_program(group: Group) -> BTreeSet<String> {

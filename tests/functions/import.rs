@@ -19,7 +19,7 @@ use tree::{SERVER, Tree, ZOOKEEPER, mode};
 
 /// The result for one node. Below the first line it is the same for all nodes.
 const STOCK: &str = "# Taken over from kafkanode1 by kafka-node import.
-# Everything else has its default value: /usr/share/doc/kafka-node/docs/configuration.md.
+# Everything else has its default value: /usr/share/doc/kafka-node/docs/reference/configuration.md.
 
 [[node]]
 name = \"kafkanode1\"

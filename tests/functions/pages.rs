@@ -3,21 +3,50 @@
 use clap::{Arg, ArgAction, Command};
 use kafka_node::cli::{Exit, GROUPS};
 
-const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
-const MAINTENANCE: &str = include_str!("../../docs/maintenance.md");
-const LOGS: &str = include_str!("../../docs/logs.md");
+use crate::links::{files_in, in_repository};
+
+const TROUBLESHOOTING: &str = include_str!("../../docs/guides/troubleshooting.md");
+const MAINTENANCE: &str = include_str!("../../docs/guides/maintenance.md");
+const LOGS: &str = include_str!("../../docs/guides/logs.md");
+
+#[test]
+fn every_command_in_a_block_of_the_guides_is_valid() {
+    let program = kafka_node::cli::command();
+    let mut tried = 0;
+    for path in ["docs/guides", "docs/zookeeper"].into_iter().flat_map(files_in).chain(["README.md".to_owned()]) {
+        let page = std::fs::read_to_string(in_repository(&path)).expect("a page");
+        let blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+        for line in blocks.flat_map(str::lines) {
+            let code = line.split('#').next().unwrap_or_default();
+            let commands = code.split(['&', '|', ';', '>']).map(shell_words);
+            for words in commands.filter(|words| words.first() == Some(&"kafka-node")) {
+                program.clone().try_get_matches_from(words).unwrap_or_else(|error| panic!("{path}: {line}: {error}"));
+                tried += 1;
+            }
+        }
+    }
+    assert!(tried >= 50, "only {tried} commands are in the blocks");
+}
+
+/// Every second part between quotes is one word.
+fn shell_words(command: &str) -> Vec<&str> {
+    let parts = command.split('"').enumerate();
+    parts.flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() }).collect()
+}
 
 #[test]
 fn every_command_about_reboots_is_valid() {
     let pages = [
         MAINTENANCE,
         TROUBLESHOOTING,
-        include_str!("../../docs/upgrades.md"),
-        include_str!("../../docs/apply.md"),
-        include_str!("../../docs/nodes-and-disks.md"),
-        include_str!("../../docs/watchdog.md"),
-        include_str!("../../docs/backup.md"),
-        include_str!("../../docs/codes.md"),
+        include_str!("../../docs/guides/upgrades.md"),
+        include_str!("../../docs/guides/apply.md"),
+        include_str!("../../docs/guides/nodes-and-disks.md"),
+        include_str!("../../docs/reference/watchdog.md"),
+        include_str!("../../docs/reference/changes.md"),
+        include_str!("../../docs/reference/stops.md"),
+        include_str!("../../docs/guides/backup.md"),
+        include_str!("../../docs/reference/codes.md"),
     ];
     let quoted = pages.iter().flat_map(|page| page.split('`').skip(1).step_by(2));
     // In a block of commands, each command has a line, often with a comment.
@@ -55,7 +84,8 @@ fn every_command_about_reboots_is_valid() {
 
 #[test]
 fn every_field_that_the_journal_gets_has_its_line() {
-    let table = LOGS.split("\n## ").find(|section| section.starts_with("What each field means")).expect("the section");
+    let page = include_str!("../../docs/reference/status-json.md");
+    let (_, table) = page.split_once("\n## Fields of the journal\n").expect("the section");
     let field = |word: &&str| word.len() > 3 && word.chars().all(|c| c.is_ascii_uppercase() || c == '_');
     let sender = include_str!("../../src/logs/journal.rs");
     // Every second part between quotes is a string.
@@ -95,7 +125,7 @@ const COMMON_OPTIONS: [(&str, &str); 3] = [
 
 #[test]
 fn the_page_of_commands_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/commands.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/commands.md");
     let program = kafka_node::cli::command();
     let find = |name: &str| program.find_subcommand(name).expect("a command");
     let mut page = "# Commands\n\n`kafka-node help COMMAND` prints the same texts.\n\n".to_owned();
@@ -114,7 +144,7 @@ fn the_page_of_commands_is_fresh() {
         page += &described(find(name), "##", "kafka-node", &options(find(name)));
     }
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &page).expect("docs/commands.md");
+        std::fs::write(path, &page).expect("docs/reference/commands.md");
     }
     assert!(
         std::fs::read_to_string(path).is_ok_and(|present| present == page),
@@ -218,11 +248,7 @@ fn every_command_has_valid_examples_and_a_help_of_100_columns() {
         }
         assert!(path.len() == 1 || !examples(command).is_empty(), "{path:?} has no example");
         for example in examples(command) {
-            // Every second part between quotes is one word.
-            let parts = example.split('"').enumerate();
-            let words: Vec<&str> = parts
-                .flat_map(|(at, part)| if at % 2 == 1 { vec![part] } else { part.split_whitespace().collect() })
-                .collect();
+            let words = shell_words(&example);
             assert!(words.starts_with(&path), "{example}");
             program.clone().try_get_matches_from(words).unwrap_or_else(|error| panic!("{example}: {error}"));
         }
@@ -269,7 +295,7 @@ fn every_key_of_the_status_is_on_its_page() {
         cluster.lines().filter_map(|line| Some(line.trim().strip_prefix('"')?.split_once("\": ")?.0.to_owned())),
     );
     assert!(["said", "well"].iter().all(|known| keys.iter().any(|key| key == known)), "{keys:?}");
-    let page = include_str!("../../docs/status-json.md");
+    let page = include_str!("../../docs/reference/status-json.md");
     keys.retain(|key| !page.contains(&format!("`{key}`")));
-    assert_eq!(keys, [""; 0], "docs/status-json.md lacks these keys");
+    assert_eq!(keys, [""; 0], "docs/reference/status-json.md lacks these keys");
 }

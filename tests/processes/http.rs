@@ -146,8 +146,8 @@ fn abuse_costs_a_place_for_a_while_and_nothing_else() {
 
 #[test]
 fn the_page_of_metrics_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/monitoring.md");
-    let present = std::fs::read_to_string(path).expect("docs/monitoring.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md");
+    let present = std::fs::read_to_string(path).expect("docs/reference/metrics.md");
     let head = present.split("\n## Metrics\n").next().expect("a page");
     let mut page = format!(
         "{head}\n## Metrics\n\nA metric that does not apply is absent. Counters start with kafka-node, those of a process or JVM with that process.\n\n| metric | what |\n| --- | --- |\n"
@@ -158,7 +158,7 @@ fn the_page_of_metrics_is_fresh() {
     }
     page.push_str(&format!("| `{}` (histogram) | {} |\n", RESPONSE_TIMES.0, RESPONSE_TIMES.1));
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &page).expect("docs/monitoring.md");
+        std::fs::write(path, &page).expect("docs/reference/metrics.md");
         return;
     }
     assert!(present == page, "stale: UPDATE=1 cargo test --test processes http");

@@ -102,7 +102,7 @@ fn every_key_of_a_real_status_is_on_its_page() {
             Value::Object(fields) => {
                 for (key, value) in fields {
                     assert!(
-                        include_str!("../../docs/status-json.md").contains(&format!("`{key}`")),
+                        include_str!("../../docs/reference/status-json.md").contains(&format!("`{key}`")),
                         "{key} is missing"
                     );
                     values.push(value);

@@ -30,7 +30,8 @@ fn the_same_tree_makes_the_same_package() {
 fn every_link_of_the_manual_works_in_both_packages() {
     for family in FAMILIES {
         let top = built(family).tree.join("usr/share/doc/kafka-node");
-        let files = [&top, &top.join("docs")].map(|it| std::fs::read_dir(it).expect("the manual"));
+        let folders = [".", "docs", "docs/guides", "docs/zookeeper", "docs/reference"];
+        let files = folders.map(|it| std::fs::read_dir(top.join(it)).expect("the manual"));
         let pages = files.into_iter().flatten().flatten().map(|entry| entry.path());
         let (mut links, mut broken) = (0, Vec::new());
         for page in pages.filter(|path| path.extension().is_some_and(|end| end == "md")) {
@@ -50,7 +51,8 @@ fn every_link_of_the_manual_works_in_both_packages() {
 fn every_page_of_a_released_package_still_exists() {
     let released = "install migrate troubleshooting troubles maintenance how-to upgrades failures security secrets \
                     zookeeper-security authorization check commands config-reference logs monitoring compatibility \
-                    performance";
+                    performance ansible apply automatic-setup backup codes configuration kraft limits nodes-and-disks \
+                    planning security-reference status-json takeover watchdog zookeeper-to-kraft";
     for family in FAMILIES {
         for page in released.split(' ') {
             let path = built(family).tree.join(format!("usr/share/doc/kafka-node/docs/{page}.md"));

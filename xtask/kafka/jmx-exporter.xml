@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Prometheus's JMX exporter, for the test of docs/monitoring.md. Its jar contains what it depends on. -->
+<!-- Prometheus's JMX exporter, for the test of docs/guides/monitoring.md. Its jar contains what it depends on. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>kafka-node</groupId>

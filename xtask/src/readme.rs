@@ -1,5 +1,5 @@
 //! `cargo xtask readme`: renews the output of `status --cluster` in README.md and the picture of the web page, from
-//! three real nodes on this machine.
+//! three combined KRaft nodes on this machine.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -8,12 +8,12 @@ use anyhow::{Context, Result, ensure};
 use nix::unistd::Uid;
 
 use crate::cargo;
-use crate::cluster::{self, Cluster, ClusterSpec, HEALTHY_LIMIT};
+use crate::cluster::{self, Cluster, ClusterSpec, HEALTHY_LIMIT, Variant};
 use crate::fetch::{self, CHROMIUM, Fetched};
 use crate::files;
 use crate::load::Tools;
 use crate::process;
-use crate::task::{Task, wait};
+use crate::task::{KAFKA_4, Task, wait};
 
 /// The line of the README after which the output stands, up to the end of its block.
 const COMMAND: &str = "# kafka-node status --cluster\n";
@@ -32,24 +32,27 @@ const OFFLINE: [&str; 7] = [
 
 pub fn run(task: &Task) -> Result<()> {
     fetch::programs(task, &[CHROMIUM], "it takes the picture")?;
-    let (fetched, binary) = (fetch::fetch(task)?, cargo::kafka_node(task, "debug")?);
+    let (fetched, binary) = (fetch::release(task, KAFKA_4)?, cargo::kafka_node(task, "debug")?);
+    // `Tools` runs the classes of Kafka 2.6.
+    let clients = fetch::fetch(task)?;
     cluster::within(task, "readme", false, |dir| {
         let addresses = [1, 2, 3].map(|n| Ipv4Addr::new(127, 0, 0, n));
         let spec = ClusterSpec { addresses: &addresses, heaps: ("256m", "512m"), properties: &[], more: "" };
+        Variant::COMBINED.write(dir)?;
         let mut cluster = Cluster::start(dir, &binary, &fetched, &spec)?;
-        let done = record(task, &fetched, &mut cluster);
+        let done = record(task, &clients, &mut cluster);
         cluster.stop_after(task, done)
     })?;
     task.print(format!("readme: renewed README.md and {PICTURE}"));
     Ok(())
 }
 
-fn record(task: &Task, fetched: &Fetched, cluster: &mut Cluster) -> Result<()> {
+fn record(task: &Task, clients: &Fetched, cluster: &mut Cluster) -> Result<()> {
     cluster.await_ready()?;
     let dir = cluster.config.with_file_name("browser");
     files::make_dir(&dir)?;
     let addresses: Vec<Ipv4Addr> = cluster.nodes.iter().map(|node| node.address).collect();
-    let tools = Tools::new(task, fetched, &dir, &addresses)?;
+    let tools = Tools::new(task, clients, &dir, &addresses)?;
     ["orders", "payments"].into_iter().try_for_each(|topic| tools.create_topic(topic, &[]))?;
     cluster.await_in_sync(HEALTHY_LIMIT)?;
 

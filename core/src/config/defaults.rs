@@ -50,7 +50,7 @@ pub(super) fn defaults() -> String {
     keys.map(|key| format!("{} = {}\n", key.path(), key.default)).collect()
 }
 
-/// The text of `docs/configuration.md`. A test compares the two.
+/// The text of `docs/reference/configuration.md`. A test compares the two.
 pub fn reference() -> String {
     let mut page = String::from(HEAD);
     let mut table = "";
@@ -81,16 +81,16 @@ their names. A later file overrides only the keys and properties that it sets. L
 
 To change a key, edit the file and copy it to every node. `kafka-node apply` then reloads kafka-node's own settings,
 except `state_dir`, and restarts the JVMs whose settings differ. `kafka-node plan --diff` shows those first.
-Some changes [need more steps](maintenance.md#changing-ports-listeners-and-roles).
+Some changes [need more steps](changes.md#changing-ports-listeners-and-roles).
 
 ```toml
 [kafka]
 heap = \"3g\"
 ```
 
-A node finds its `[[node]]` by its host name, `--node NAME` or `KAFKA_NODE_NAME`. With an invalid configuration
+A node finds its `[[node]]` by `--node NAME` or `KAFKA_NODE_NAME`, else by its host name, else by its IP address. With an invalid configuration
 kafka-node does not start, and a running one keeps its old configuration. `kafka-node check`
-[tests an edit](maintenance.md#checks-of-an-edit).
+[tests an edit](changes.md#checks-of-an-edit).
 
 - Durations have a unit: `\"500ms\"`, `\"2s\"`, `\"5m\"`, `\"1h\"`. So do sizes: `\"512m\"`, `\"2g\"`.
 - Data directories must exist and belong to the service's user; `kafka-node setup` creates them.
@@ -110,7 +110,7 @@ Your properties override kafka-node's defaults, except for these. A different va
 | property | set by |
 | --- | --- |
 | `dataDir` | `[zookeeper] data_dir` |
-| `clientPort`, `clientPortAddress` | `client_port`, `address`; [with TLS](security-reference.md#tls-for-zookeeper) you may set a loopback address |
+| `clientPort`, `clientPortAddress` | `client_port`, `address`; [with TLS](../zookeeper/zookeeper-security.md#tls-for-zookeeper) you may set a loopback address |
 | `server.N`, `peerType`, `reconfigEnabled`, `dynamicConfigFile` | the `[[node]]`s, `peer_port`, `election_port` |
 | `4lw.commands.whitelist` | you, if it contains `srvr` or `*` |
 | `broker.id`, `broker.id.generation.enable`, `reserved.broker.max.id`, `node.id`, `process.roles` | the ids and roles of the `[[node]]` |

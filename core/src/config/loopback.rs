@@ -18,7 +18,7 @@ pub const LOGIN_KEY: &str = "listener.name.kafkanode.plain.sasl.jaas.config";
 /// Placeholders for the login and its user in the plan. The first is not valid JAAS, so no broker can start with it.
 pub const PLANNED_LOGIN: &str = "(login made at each start)";
 pub const PLANNED_USER: &str = "(user made at each start)";
-const WHY: &str = "for kafka-node's own listener on the loopback address (docs/security-reference.md)";
+const WHY: &str = "for kafka-node's own listener on the loopback address (docs/reference/security-reference.md)";
 
 /// An empty value counts as none.
 fn value<'a>(properties: &'a [Property], key: &str) -> Option<&'a str> {

@@ -386,7 +386,7 @@ fn on_zookeeper(config: &Config, node: &Node, key: &str, text: &str) -> Option<R
         "clientPortAddress" if is_loopback(text) && config.zookeeper_tls_port().is_some() => None,
         "clientPortAddress" if is_loopback(text) && text != node.address => reserved(
             [node.name.to_string()],
-            "a loopback address is allowed only if the brokers use ZooKeeper's TLS port; remove this property, or first set secureClientPort in [zookeeper.properties] and zookeeper.ssl.client.enable in [kafka.properties] (docs/security-reference.md)",
+            "a loopback address is allowed only if the brokers use ZooKeeper's TLS port; remove this property, or first set secureClientPort in [zookeeper.properties] and zookeeper.ssl.client.enable in [kafka.properties] (docs/zookeeper/zookeeper-security.md)",
         ),
         "clientPortAddress" => {
             reserved([node.address.clone(), node.name.to_string()], "set the address of the [[node]] instead")

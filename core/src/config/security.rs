@@ -157,7 +157,7 @@ pub(super) fn add(
     } else if has_zookeeper
         && !value(&tables.kafka.properties, SET_ACL).is_some_and(|it| it.eq_ignore_ascii_case("true"))
     {
-        let what = "this key cannot secure an external ZooKeeper, or add logins to your own JAAS file, so every client of ZooKeeper could change the ACLs: first let the brokers log in there, set zookeeper.set.acl = true, and protect the existing znodes (docs/security-reference.md)";
+        let what = "this key cannot secure an external ZooKeeper, or add logins to your own JAAS file, so every client of ZooKeeper could change the ACLs: first let the brokers log in there, set zookeeper.set.acl = true, and protect the existing znodes (docs/zookeeper/zookeeper-security.md)";
         return Err(files.refuse(&[&["security", "enabled"]], what));
     }
     brokers(tables);

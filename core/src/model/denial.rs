@@ -3,7 +3,7 @@
 //! `cluster::safety::verdict` creates them.
 //!
 //! `can-reboot`, `reboot`, `roll`, the status line, wall messages and the journal all show the same sentence.
-//! `docs/codes.md` tells for each code what an operator can do.
+//! `docs/reference/codes.md` tells for each code what an operator can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -137,7 +137,7 @@ impl fmt::Display for Counted {
 }
 
 impl Denial {
-    /// The stable code in JSON. `docs/codes.md` has a line for each code.
+    /// The stable code in JSON. `docs/reference/codes.md` has a line for each code.
     pub fn code(&self) -> &'static str {
         match self {
             Denial::ViewUnread { .. } => "view-unread",

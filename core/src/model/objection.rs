@@ -1,5 +1,5 @@
 //! Why `kafka-node apply` or `upgrade` refuses: a sentence for people, and a code for scripts and for decisions.
-//! `docs/codes.md` has a row for each code.
+//! `docs/reference/codes.md` has a row for each code.
 
 use std::fmt;
 

@@ -2,7 +2,7 @@
 //! (`checks`) create them.
 //!
 //! `systemctl status`, `kafka-node status` and the journal show the same sentence, because all of them print these
-//! types. `docs/codes.md` tells for each code what an operator can do.
+//! types. `docs/reference/codes.md` tells for each code what an operator can do.
 
 use std::fmt;
 use std::time::Duration;
@@ -59,13 +59,13 @@ pub enum WaitReason {
     )]
     ControllerObserver { next: String },
     #[error(
-        "{} each lead a controller quorum of their own, so these nodes are separate clusters; keep one of them (docs/kraft.md, \"Separate quorums\")",
+        "{} each lead a controller quorum of their own, so these nodes are separate clusters; keep one of them (docs/reference/kraft.md, \"Separate quorums\")",
         List(.leaders, ", ")
     )]
     SeparateQuorums { leaders: Vec<NodeName> },
     /// `logged` has the name of each node whose address differs, and its address in the log.
     #[error(
-        "the controllers look for each other at the addresses in the metadata log, which are not the configured ones: {}; go back to them and change one node at a time, or forward them to the new ones until the log has those (docs/kraft.md, \"New addresses\")",
+        "the controllers look for each other at the addresses in the metadata log, which are not the configured ones: {}; go back to them and change one node at a time, or forward them to the new ones until the log has those (docs/reference/kraft.md, \"New addresses\")",
         List(.logged, ", ")
     )]
     VoterAddresses { logged: Vec<String> },
@@ -232,7 +232,7 @@ pub struct Drain {
 }
 
 impl WaitReason {
-    /// The stable code for `waiting_for[].code` in `status --json`. `docs/codes.md` has a line for each code.
+    /// The stable code for `waiting_for[].code` in `status --json`. `docs/reference/codes.md` has a line for each code.
     pub fn code(&self) -> &'static str {
         match self {
             WaitReason::Preflight => "preflight",

@@ -111,7 +111,7 @@ pub(super) fn session_timeout(file: &mut Properties, broker_heap: Option<u64>) {
 
 /// Turns the migration on, for a controller or for a broker with ZooKeeper.
 pub(super) fn migration(file: &mut Properties) {
-    let why = "kafka-node upgrade migrates this cluster from ZooKeeper to KRaft (docs/zookeeper-to-kraft.md)";
+    let why = "kafka-node upgrade migrates this cluster from ZooKeeper to KRaft (docs/zookeeper/zookeeper-to-kraft.md)";
     file.own(MIGRATION_KEY, "true", why);
 }
 

@@ -163,7 +163,8 @@ fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
     if let Some(chosen) = install.chosen.as_ref().and_then(|chosen| chosen.protocol.clone()) {
         return Some((
             chosen,
-            "the command kafka-node upgrade has set this protocol version for this node (docs/upgrades.md)".to_owned(),
+            "the command kafka-node upgrade has set this protocol version for this node (docs/guides/upgrades.md)"
+                .to_owned(),
         ));
     }
     let used = install.protocol.for_release(release).filter(|used| *used != of_release)?;
@@ -173,7 +174,7 @@ fn protocol(release: &str, install: &KafkaInstall) -> Option<(String, String)> {
             .to_owned()
     } else {
         format!(
-            "the protocol version that this cluster uses; brokers with an older Kafka version do not understand {of_release}, the default of this node's Kafka (docs/upgrades.md)"
+            "the protocol version that this cluster uses; brokers with an older Kafka version do not understand {of_release}, the default of this node's Kafka (docs/guides/upgrades.md)"
         )
     };
     Some((used.to_string(), why))

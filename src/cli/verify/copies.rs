@@ -54,7 +54,7 @@ impl Verifier<'_> {
             }
         }
         if let Some(advice) = copies.repair(&name) {
-            self.note("repair", format!("{advice}; see \"Records are damaged\" in docs/troubleshooting.md"));
+            self.note("repair", format!("{advice}; see \"Records are damaged\" in docs/guides/troubleshooting.md"));
         }
     }
 

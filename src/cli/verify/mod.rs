@@ -204,7 +204,7 @@ impl Verifier<'_> {
         if self.config.this_node().loopback_listener().is_some() {
             self.brokers.retain(|broker| broker.id == self.config.this_node().broker);
             self.broker_answers(0).await;
-            let text = "the checks with a test topic were skipped: they need all brokers, but kafka-node has credentials only for the broker of this node; to run them, give kafka-node a SCRAM login (see docs/security-reference.md)";
+            let text = "the checks with a test topic were skipped: they need all brokers, but kafka-node has credentials only for the broker of this node; to run them, give kafka-node a SCRAM login (see docs/reference/security-reference.md)";
             return self.note("own-broker-only", text.to_owned());
         }
         for at in 0..self.brokers.len() {

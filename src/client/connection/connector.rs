@@ -292,7 +292,7 @@ impl Connector {
 fn on_loopback(listener: &Listener, address: &str) -> Result<String, AccessError> {
     match [&listener.bind, &listener.advertised].iter().any(|at| at.to_string() == address) {
         true => Ok(listener.bind.to_string()),
-        false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node, because it supports neither GSSAPI nor OAUTHBEARER (see docs/security-reference.md)".to_owned())),
+        false => Err(AccessError::Settings("kafka-node can log in only to the broker of its own node, because it supports neither GSSAPI nor OAUTHBEARER (see docs/reference/security-reference.md)".to_owned())),
     }
 }
 

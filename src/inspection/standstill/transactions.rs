@@ -127,7 +127,7 @@ fn finding(
         ),
         false => format!(
             "that is the time which its producer {} has set; it hangs only if the offset is the same after {TIMEOUT_KEY}: then \
-             see \"Consumers stand still\" in docs/troubleshooting.md",
+             see \"Consumers stand still\" in docs/guides/troubleshooting.md",
             open.producer
         ),
     };

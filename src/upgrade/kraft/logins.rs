@@ -131,7 +131,7 @@ fn quorum_access(plan: &Plan, after: &Config) -> Result<Option<QuorumAccess>, St
     let server = JvmSettings::new(&pairs(&controller.member_properties), None);
     for client in jvms.iter().flatten() {
         access.principals.insert(client.principal(Peers::Controllers, &server).map_err(|why| {
-            format!("brokers shut down unless they are super users of the controllers, and kafka-node cannot tell their principal on {listener}: {why} (docs/zookeeper-to-kraft.md)")
+            format!("brokers shut down unless they are super users of the controllers, and kafka-node cannot tell their principal on {listener}: {why} (docs/zookeeper/zookeeper-to-kraft.md)")
         })?);
     }
     Ok(Some(access))

@@ -65,14 +65,14 @@ fn the_example_without_zookeeper_has_a_controller_beside_each_broker() {
 
 #[test]
 fn the_reference_page_is_fresh() {
-    let path = in_repository("docs/configuration.md");
+    let path = in_repository("docs/reference/configuration.md");
     if update() {
-        std::fs::create_dir_all(in_repository("docs")).expect("docs can be made");
+        std::fs::create_dir_all(in_repository("docs/reference")).expect("docs can be made");
         std::fs::write(&path, reference()).expect("the page can be written");
     }
     let page = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         page == reference(),
-        "docs/configuration.md is stale: UPDATE=1 cargo test --test functions config writes it again"
+        "docs/reference/configuration.md is stale: UPDATE=1 cargo test --test functions config writes it again"
     );
 }

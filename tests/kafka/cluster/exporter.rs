@@ -1,4 +1,4 @@
-//! Prometheus's JMX exporter in a broker, configured with the lines of `docs/monitoring.md`.
+//! Prometheus's JMX exporter in a broker, configured with the lines of `docs/guides/monitoring.md`.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -9,7 +9,8 @@ use super::claims::say;
 use super::{JAVA_17, START, assert_nothing_left, stop_all_cleanly};
 use crate::server_jvm::provided;
 
-const MANUAL: &str = include_str!("../../../docs/monitoring.md");
+const MANUAL: &str = include_str!("../../../docs/guides/monitoring.md");
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 const BOARD: &str = include_str!("../../../config/monitoring/kafka-node.dashboard.json");
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/config/monitoring/jmx-exporter.yml");
 const NET: &str = "127.0.239";
@@ -24,7 +25,7 @@ fn the_lines_of_the_manual_give_every_series_of_the_board() {
     add("kraft.toml", &format!("{kraft}\nkafka.home = '{}'", provided("KAFKA_NODE_TEST_KAFKA_4_HOME")));
     let mut blocks = MANUAL.split("```").filter_map(|block| block.strip_prefix("toml\n"));
     let lines = blocks.find(|block| block.contains("-javaagent")).expect("the lines of the manual");
-    let lines = lines.replace("/opt/jmx/jmx-exporter.yml", RULES);
+    let lines = format!("[kafka]\n{lines}").replace("/opt/jmx/jmx-exporter.yml", RULES);
     add("metrics.toml", &lines.replace("/opt/jmx", &provided("KAFKA_NODE_TEST_JMX_EXPORTER")));
     bed.start_all();
     bed.until_printed(1, "verify", "checks passed");
@@ -34,7 +35,7 @@ fn the_lines_of_the_manual_give_every_series_of_the_board() {
         let has_series = |line: &&str| line.strip_prefix(series).is_some_and(|rest| rest.starts_with([' ', '{']));
         metrics.lines().find(has_series)?.rsplit(' ').next()?.parse::<f64>().ok()
     };
-    for text in [BOARD, MANUAL] {
+    for text in [BOARD, METRICS] {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let names: Vec<&str> = words.filter(|word| word.starts_with("kafka_server_")).collect();
         assert!(!names.is_empty() && names.iter().all(|name| value(name).is_some()), "{names:?}\n{metrics}");

@@ -1,5 +1,5 @@
 //! What must hold after every event of a simulated upgrade. Each invariant of a migration once cost a cluster data
-//! (docs/upgrades.md).
+//! (docs/guides/upgrades.md).
 
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::model::{MigrationPhase, Release};

@@ -36,7 +36,7 @@
     that: kafka_node_cluster.stdout | default('') in ['', kafka_node_config.cluster.id | default('') | string]
     fail_msg: >-
       This cluster uses KRaft. Set cluster: {id: '{{ kafka_node_cluster.stdout | default('') }}'} in kafka_node_config.
-      After a migration, also remove ZooKeeper's roles and settings from the inventory, as ansible.md describes.
+      After a migration, also remove ZooKeeper's roles and settings from the inventory: see zookeeper-to-kraft.md.
       For a new cluster on these hosts, first remove their data and {{ kafka_node_file }}.
     quiet: true
 

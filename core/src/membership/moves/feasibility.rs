@@ -101,7 +101,8 @@ pub fn judge(facts: &Facts, goal: &Goal, throttle: u64, last: &Moving) -> Feasib
     found.notes.extend(stuck.into_iter().map(|(id, topics)| {
         format!(
             "without broker {id}, Kafka never completes the deletion of these topics, and their names stay taken: \
-             {}; start a broker with that id once, or see \"Deleted topics of a dead broker\" in nodes-and-disks.md",
+             {}; start a broker with that id once, or see \"Deleted topics of a dead broker\" in \
+             docs/zookeeper/differences.md",
             named(topics)
         )
     }));

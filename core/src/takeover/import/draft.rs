@@ -126,7 +126,7 @@ impl Draft {
     /// Renders the file. `source_nodes` names the nodes from which the settings were imported.
     pub fn toml(&self, source_nodes: &str) -> String {
         let mut text = format!(
-            "{HEAD}{source_nodes}{BY}.\n# Everything else has its default value: /usr/share/doc/kafka-node/docs/configuration.md.\n"
+            "{HEAD}{source_nodes}{BY}.\n# Everything else has its default value: /usr/share/doc/kafka-node/docs/reference/configuration.md.\n"
         );
         let keys = keys();
         let none = Map::new();

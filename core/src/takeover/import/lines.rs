@@ -167,7 +167,7 @@ impl<'a> Import<'a> {
         }
         if let Some(listener) = plan.config.this_node().loopback_listener() {
             let why = format!(
-                "kafka-node cannot log in with this mechanism, so it adds the listener {} on {} for itself (docs/security-reference.md)",
+                "kafka-node cannot log in with this mechanism, so it adds the listener {} on {} for itself (docs/reference/security-reference.md)",
                 listener.name, listener.bind
             );
             self.warn("the brokers use GSSAPI or OAUTHBEARER between each other", why);

@@ -111,7 +111,7 @@ pub fn openings(with: &Config, without: &Config) -> Vec<String> {
             let protocol = if has_tls { "SASL_SSL" } else { "SASL_PLAINTEXT" };
             return vec![
                 format!(
-                    "the controllers would serve all metadata without {lacks} on {listener}; add these two lines (docs/zookeeper-to-kraft.md):"
+                    "the controllers would serve all metadata without {lacks} on {listener}; add these two lines (docs/zookeeper/zookeeper-to-kraft.md):"
                 ),
                 format!("[controller] listener = \"CONTROLLER:{protocol}\""),
                 format!("[kafka.properties] listener.name.controller.plain.sasl.jaas.config = '{LOGIN}'"),

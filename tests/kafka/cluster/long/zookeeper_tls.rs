@@ -1,5 +1,5 @@
 //! Three ZooKeeper servers get TLS for the quorum and for clients, by the three rolling restarts of
-//! `docs/security-reference.md`. The test restarts the nodes itself and starts the broker last, because
+//! `docs/zookeeper/zookeeper-security.md`. The test restarts the nodes itself and starts the broker last, because
 //! `kafka-node roll` would take minutes.
 
 use std::fs;
@@ -18,7 +18,7 @@ const STORES: &str = "openssl req -x509 -newkey rsa:2048 -nodes -keyout key -out
 
 /// The drop-in of each step, from the page.
 fn steps() -> Vec<&'static str> {
-    let mut sections = include_str!("../../../../docs/security-reference.md").split("\n## ");
+    let mut sections = include_str!("../../../../docs/zookeeper/zookeeper-security.md").split("\n## ");
     let section = sections.find(|section| section.starts_with("TLS for ZooKeeper")).expect("the section");
     let blocks = section.split("```toml\n").skip(1);
     blocks.filter_map(|block| block.split("```").next()).collect()

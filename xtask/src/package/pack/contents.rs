@@ -25,16 +25,52 @@ const SETTINGS: [(&str, &str); 10] = [
 ];
 
 /// Pages that released versions name in their messages and units, and the pages that have their text now.
-const MOVED: [(&str, &[&str]); 9] = [
-    ("authorization", &["security-reference"]),
-    ("check", &["codes"]),
-    ("compatibility", &["limits"]),
-    ("config-reference", &["configuration"]),
-    ("how-to", &["nodes-and-disks", "backup"]),
-    ("migrate", &["takeover"]),
-    ("secrets", &["security-reference"]),
-    ("troubles", &["codes"]),
-    ("zookeeper-security", &["security-reference"]),
+const MOVED: [(&str, &[&str]); 35] = [
+    ("ansible", &["guides/ansible", "zookeeper/zookeeper-to-kraft", "reference/setup"]),
+    ("apply", &["guides/apply", "reference/changes", "zookeeper/differences"]),
+    ("authorization", &["reference/security-reference"]),
+    ("automatic-setup", &["reference/setup"]),
+    ("backup", &["guides/backup"]),
+    ("check", &["reference/codes"]),
+    ("codes", &["reference/codes"]),
+    ("commands", &["reference/commands"]),
+    ("compatibility", &["reference/limits"]),
+    ("config-reference", &["reference/configuration"]),
+    ("configuration", &["reference/configuration"]),
+    (
+        "failures",
+        &["guides/failures", "guides/clients", "reference/lost-data", "reference/watchdog", "zookeeper/differences"],
+    ),
+    ("how-to", &["guides/nodes-and-disks", "guides/backup"]),
+    ("install", &["guides/install", "reference/setup", "reference/kraft"]),
+    ("kraft", &["reference/kraft", "guides/recovery"]),
+    ("limits", &["reference/limits", "zookeeper/differences"]),
+    ("logs", &["guides/logs", "reference/status-json", "reference/security-reference"]),
+    ("maintenance", &["guides/maintenance", "reference/stops", "reference/changes"]),
+    ("migrate", &["zookeeper/takeover"]),
+    ("monitoring", &["guides/monitoring", "reference/metrics", "reference/lost-data"]),
+    ("nodes-and-disks", &["guides/nodes-and-disks", "reference/changes", "zookeeper/differences"]),
+    ("performance", &["reference/performance"]),
+    ("planning", &["guides/planning", "guides/clients", "reference/limits", "zookeeper/differences"]),
+    ("recovery", &["guides/recovery", "reference/lost-data", "reference/status-json"]),
+    ("secrets", &["reference/security-reference"]),
+    ("security", &["guides/security", "reference/security-reference", "zookeeper/zookeeper-security"]),
+    ("security-reference", &["reference/security-reference", "zookeeper/zookeeper-security"]),
+    ("status-json", &["reference/status-json"]),
+    ("takeover", &["zookeeper/takeover"]),
+    ("troubles", &["reference/codes"]),
+    ("troubleshooting", &["guides/troubleshooting", "reference/lost-data", "zookeeper/differences"]),
+    ("upgrades", &["guides/upgrades", "reference/changes", "reference/kraft", "zookeeper/differences"]),
+    ("watchdog", &["reference/watchdog", "guides/failures"]),
+    ("zookeeper-security", &["zookeeper/zookeeper-security"]),
+    ("zookeeper-to-kraft", &["zookeeper/zookeeper-to-kraft"]),
+];
+
+/// Sections that released messages name: the old page, the title, and the page that has the section now.
+const MOVED_SECTIONS: [(&str, &str, &str); 3] = [
+    ("kraft", "New addresses", "reference/kraft"),
+    ("kraft", "Separate quorums", "reference/kraft"),
+    ("nodes-and-disks", "Deleted topics of a dead broker", "zookeeper/differences"),
 ];
 
 /// A file or directory on a node. One whose name ends with `.gz` is compressed when it is written.
@@ -86,7 +122,8 @@ pub(super) fn of(pack: &Pack) -> io::Result<Vec<Entry>> {
         let is_unit = [".service", ".path", ".socket", ".timer"].iter().any(|end| name.ends_with(end));
         all.extend(is_unit.then(|| file(&format!("units/{name}"), &format!("{UNITS}/{name}"))));
     }
-    for (source, below) in [("docs", "docs"), ("docs/figures", "docs/figures"), ("config/monitoring", "monitoring")] {
+    let manual = ["docs", "docs/guides", "docs/zookeeper", "docs/reference", "docs/figures"].map(|it| (it, it));
+    for (source, below) in manual.into_iter().chain([("config/monitoring", "monitoring")]) {
         all.push(entry(&format!("{DOC}/{below}"), Content::Directory));
         // The test of the alert rules is for contributors.
         let wanted = names(&pack.root.join(source))?.into_iter().filter(|name| !name.contains(".test."));
@@ -94,7 +131,9 @@ pub(super) fn of(pack: &Pack) -> io::Result<Vec<Entry>> {
     }
     for (old, new) in MOVED {
         let links: Vec<String> = new.iter().map(|page| format!("[{page}.md]({page}.md)")).collect();
-        let text = format!("This page has moved to {}.\n", links.join(" and "));
+        let mut text = format!("This page has moved to {}.\n", links.join(" and "));
+        let sections = MOVED_SECTIONS.iter().filter(|(page, ..)| *page == old);
+        text.extend(sections.map(|(_, title, page)| format!("\n\"{title}\" is in [{page}.md]({page}.md).\n")));
         all.push(entry(&format!("{DOC}/docs/{old}.md"), Content::Text(text)));
     }
     for name in names(&pack.pages.join("man"))? {

@@ -1,6 +1,6 @@
-//! `kafka-node apply` under load, with the steps of `docs/apply.md` and `docs/nodes-and-disks.md`: settings, a fourth
-//! broker, a second disk, and five quorum members. Kafka and ZooKeeper are the witnesses. Each scenario returns to the
-//! three nodes that it found.
+//! `kafka-node apply` under load, with the steps of `docs/guides/apply.md` and `docs/guides/nodes-and-disks.md`:
+//! settings, a fourth broker, a second disk, and five quorum members. Kafka and ZooKeeper are the witnesses. Each
+//! scenario returns to the three nodes that it found.
 
 mod operator;
 

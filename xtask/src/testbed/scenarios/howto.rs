@@ -1,5 +1,5 @@
-//! The steps of `docs/nodes-and-disks.md` and `docs/recovery.md`, with their commands: replace a machine, move a data
-//! directory, restore ZooKeeper. In place of a new disk, a directory on the node's disk is mounted.
+//! The steps of `docs/guides/nodes-and-disks.md` and `docs/guides/recovery.md`, with their commands: replace a machine,
+//! move a data directory, restore ZooKeeper. In place of a new disk, a directory on the node's disk is mounted.
 
 use std::path::Path;
 use std::time::Instant;

@@ -15,7 +15,7 @@ use crate::testbed::network;
 use connections::Client;
 
 /// Settings of a producer that finds the new leaders of a dead broker's partitions within seconds, as in
-/// `docs/failures.md`.
+/// `docs/zookeeper/differences.md`.
 const QUICK: &str =
     "retries=2147483647\nrequest.timeout.ms=8000\ndelivery.timeout.ms=120000\nmetadata.max.age.ms=5000\n";
 /// A longer write gap of the partitions that other nodes lead gets an explanation. In seconds.
@@ -55,7 +55,10 @@ fn lose_server_of_controller(bed: &Bed<'_>, load: &mut Load) -> Result<String> {
     let gave_up = journal::broker_timed_out(controller, loss.from)?.context("the controller has not timed out")?;
     ensure!(fenced < gave_up, "the session was closed after {fenced:.1} s, later than the controller's timeout");
     let explains_gap = gave_up < loss.elsewhere;
-    ensure!(explains_gap, "writes continued before the controller's timeout; correct docs/failures.md: {loss:?}");
+    ensure!(
+        explains_gap,
+        "writes continued before the controller's timeout; correct docs/zookeeper/differences.md: {loss:?}"
+    );
     follower.on()?;
     bed.in_sync()?;
     Ok(format!(

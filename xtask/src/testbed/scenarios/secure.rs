@@ -1,6 +1,6 @@
-//! Secures freshly installed nodes under load with the commands of `docs/security.md`, which are read from that page.
-//! Then, on the secured cluster: an import, a killed and a frozen broker, the safety check, new certificates and a
-//! rolling restart.
+//! Secures freshly installed nodes under load with the commands of `docs/guides/security.md`, which are read from that
+//! page. Then, on the secured cluster: an import, a killed and a frozen broker, the safety check, new certificates and
+//! a rolling restart.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -108,7 +108,7 @@ fn blocks(page: &str, step: u8) -> Result<Vec<Block<'_>>> {
 
 /// Types the commands of one step, with the topic and the group of the clients.
 fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
-    let (page, begun) = (files::read(bed.task.root.join("docs/security.md"))?, Instant::now());
+    let (page, begun) = (files::read(bed.task.root.join("docs/guides/security.md"))?, Instant::now());
     for Block { on_every_node, commands } in blocks(&page, step)? {
         let printed = format!("| sed -n 's/TOPIC/{TOPIC}/; s/GROUP/{GROUP}/; s/^  //p' | bash -e");
         let commands = commands.replace("cert client app", &format!("cert client app {printed}"));
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn the_page_has_commands_for_each_step() -> Result<()> {
-        let page = include_str!("../../../../docs/security.md");
+        let page = include_str!("../../../../docs/guides/security.md");
         let steps = (1..=RENEWAL).map(|step| blocks(page, step)).collect::<Result<Vec<_>>>()?;
         assert!(steps.iter().all(|blocks| !blocks.is_empty()), "{steps:?}");
         assert!(!page.contains(&format!("\n### {RENEWAL}. ")), "the scenario leaves out a step");
