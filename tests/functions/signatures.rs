@@ -400,7 +400,7 @@ fn no_advice_about_the_metadata_log_costs_the_cluster_or_a_vote() {
         let mut lines = table.lines().skip_while(|line| *line != format!("code = \"{code}\""));
         lines.find_map(|line| line.strip_prefix("remedy = \"")).expect("a remedy")
     };
-    assert!(remedy("metadata-log-damaged").starts_with("on the only controller the log cannot be restored"));
+    assert!(remedy("metadata-log-damaged").starts_with("on the only controller, keep all files"));
     assert!(remedy("metadata-log-misplaced").contains("meta.properties"));
 }
 
