@@ -5,9 +5,9 @@ mod releases;
 mod setup;
 
 use kafka_node_core::cluster::documents::procedure::Procedure;
-use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::Order;
-use kafka_node_core::model::{MigrationPhase, NodeName, Release, Role, StepResult, WorkKind};
+use kafka_node_core::model::{MigrationPhase, NodeName, Release, Role, RollVerb, StepResult, WorkKind};
 use kafka_node_core::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node_core::upgrade::stages::refusal::Refusal;
@@ -96,6 +96,8 @@ fn the_plan_says_each_step_and_the_way_back() {
     let kraft = Release { kafka: "3.9.1".to_owned(), ..Release::default() };
     let upgrade = Upgrade::plan(target("4.4.0", std::slice::from_ref(&kraft)), vec![("a".to_owned(), kraft)], true, 0);
     assert_eq!(upgrade.stages.last(), Some(&Stage::Features("4.4.0".to_owned())));
+    let roll = RollDoc::plan(&upgrade.roll_id(), RollVerb::Restart, "root", "", "", vec![NodeName::new("a")]);
+    assert!(upgrade.way_back(Some(&roll)).starts_with("kafka-node upgrade --back"), "the features are not raised yet");
 }
 
 #[test]

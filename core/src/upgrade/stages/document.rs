@@ -423,8 +423,10 @@ impl Upgrade {
     /// The protocol or the features of at least one node may have been raised.
     fn has_raised(&self, roll: Option<&RollDoc>) -> bool {
         let begun = self.done + usize::from(self.own_roll(roll).is_some());
-        // Without a soak time the last node of a stage also takes the protocol of the next one.
-        let raised = begun + usize::from(self.soak_seconds == 0 && begun > 0);
+        // Without a soak time the last node of a stage also takes the protocol of the next one. Features are raised
+        // only when all nodes are done.
+        let features_wait = begun > self.done && matches!(self.stages.get(begun), Some(Stage::Features(_)));
+        let raised = begun + usize::from(self.soak_seconds == 0 && begun > 0 && !features_wait);
         // After an aborted upgrade some nodes may use the new protocol from the beginning.
         let uses = |progress: &NodeProgress| progress.runs.protocol.as_ref().is_some_and(|it| self.is_raised(it));
         (0..raised.min(self.stages.len())).any(|stage| self.is_raise(stage)) || self.nodes.iter().any(uses)
