@@ -88,7 +88,7 @@ pub(super) fn next_steps(config: &Config, lost: &[NodeName], is_rebuilt: bool) -
     let role = config.quorum();
     let mut text = String::new();
     if !lost.is_empty() {
-        let how = "the same names and files on empty disks, kafka-node setup, systemctl start kafka-node";
+        let how = "the same names and files on empty disks, kafka-node setup, systemctl start --no-block kafka-node";
         let _ = writeln!(text, "\nReplace {}: {how}.", names(lost));
     }
     let has_shrunk = role == Role::ZooKeeper || config.is_dynamic(role);
