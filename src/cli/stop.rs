@@ -130,7 +130,8 @@ async fn watch(config: &Config) -> Exit {
     // The supervisor closes its socket shortly before it exits.
     let runs = || supervisor.is_some_and(|pid| i32::try_from(pid).is_ok_and(is_running));
     if poll(Deadline::after(EXIT_LIMIT), PAUSE, async || if runs() { Err(()) } else { Ok(()) }).await.is_ok() {
-        print("stopped; start it again with: systemctl start kafka-node");
+        // `try` prints its own advice.
+        print(if config.is_trial() { "stopped" } else { "stopped; start it again with: systemctl start kafka-node" });
         return Exit::Yes;
     }
     fail(
