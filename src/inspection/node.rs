@@ -191,8 +191,11 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
     let mut warnings = config.warnings.clone();
     let plan = facts.ok().map(|mut facts| {
         // Root runs the check for the user that runs the service.
-        let user = service_user(&survey::unit_of(&access.root, &config)).filter(|_| access.as_root);
-        facts.user = user.unwrap_or(facts.user);
+        if access.as_root
+            && let Some(user) = service_user(&survey::unit_of(&access.root, &config))
+        {
+            facts.user = user;
+        }
         plan::make(config, facts)
     });
     if let Some(plan) = &plan {

@@ -52,8 +52,12 @@ impl TrialCluster<'_> {
             }
         }
         let data = |name: &str| string(&self.data.join("{node}").join(name));
-        let (home, runtime) = (string(self.home)?, string(&self.runtime.join("{node}/run"))?);
-        let (kafka, state, cache, log) = (data("kafka")?, data("state")?, data("cache")?, data("log")?);
+        let home = string(self.home)?;
+        let runtime = string(&self.runtime.join("{node}/run"))?;
+        let kafka = data("kafka")?;
+        let state = data("state")?;
+        let cache = data("cache")?;
+        let log = data("log")?;
         let [port, member, page, peer, election] = [0, 1, 2, 3, 4].map(|offset| u32::from(self.port) + offset);
         let quorum = if self.has_zookeeper() {
             format!(
@@ -124,16 +128,19 @@ mod tests {
 
     #[test]
     fn every_node_stays_on_its_loopback_address_and_in_its_directory() {
-        let (data, other) = (Path::new("/home/a \"b\"/kafka"), Path::new("/cache"));
+        let data = Path::new("/home/a \"b\"/kafka");
+        let other = Path::new("/cache");
         for (release, nodes, is_kraft) in
             [("4.4.0", 1, true), ("3.9.1", 6, true), ("3.8.1", 2, false), ("2.6.0", 3, false)]
         {
-            let (id, port) = ("MkU3OEVBNTcwNTJENDM2Qg", TrialCluster::LAST_PORT);
+            let id = "MkU3OEVBNTcwNTJENDM2Qg";
+            let port = TrialCluster::LAST_PORT;
             let texts = TrialCluster { nodes, id, port, release, home: other, data, runtime: other }.texts();
             let files = texts.expect("texts").map(|text| ("file".to_owned(), text));
             let name = format!("kafkanode{nodes}");
             let config = crate::config::read(&files, Some(&name), &[]).expect("a configuration");
-            let (listener, address) = (&config.this_node().listeners[0], format!("127.0.0.{nodes}:{port}"));
+            let listener = &config.this_node().listeners[0];
+            let address = format!("127.0.0.{nodes}:{port}");
             assert_eq!([listener.bind.to_string(), listener.advertised.to_string()], [address.as_str(); 2]);
             assert_eq!(config.kafka.log_dirs, [data.join(name).join("kafka")]);
             assert_eq!(config.uses_controllers(), is_kraft, "{release}");

@@ -8,7 +8,9 @@ const BLANK: [char; 2] = [' ', '\t'];
 /// Names and values, in the order of the file. systemd then drops invalid names, such as `export NAME` or one that
 /// begins with a byte order mark.
 pub fn assignments(text: &str) -> Vec<(String, String)> {
-    let (mut found, mut name, mut rest) = (Vec::new(), String::new(), text.chars());
+    let mut found = Vec::new();
+    let mut name = String::new();
+    let mut rest = text.chars();
     while let Some(c) = rest.next() {
         match c {
             '\n' | '\r' => name.clear(),
@@ -58,7 +60,8 @@ fn double_quoted(rest: &mut Chars<'_>) -> String {
 
 /// The rest of the line, which a backslash continues. Quotes and `#` are ordinary characters here.
 fn unquoted(rest: &mut Chars<'_>) -> String {
-    let (mut value, mut end) = (String::new(), 0);
+    let mut value = String::new();
+    let mut end = 0;
     while let Some(c) = rest.next().filter(|c| !NEWLINE.contains(c)) {
         match c {
             '\\' => value.extend(rest.next().filter(|c| !NEWLINE.contains(c))),

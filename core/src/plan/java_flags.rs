@@ -315,7 +315,8 @@ mod tests {
 
     #[test]
     fn the_advised_release_runs_on_the_java() {
-        let (old, new) = (Some(ZOOKEEPER_RELEASE), Some(KRAFT_RELEASE));
+        let old = Some(ZOOKEEPER_RELEASE);
+        let new = Some(KRAFT_RELEASE);
         let advised = |quorum| [7, 8, 16, 17, 26].map(|major| advised_release(major, quorum));
         assert_eq!(advised(Role::Controller), [None, old, old, new, new]);
         assert_eq!(advised(Role::ZooKeeper), [None, old, old, old, old]);

@@ -16,7 +16,7 @@ use crate::budget;
 use crate::pause::pause;
 use crate::server_jvm::provided;
 
-const NOBODY: u32 = 65534;
+const UNPRIVILEGED_ID: u32 = 65534;
 
 /// A home directory with the program and an archive of Kafka.
 struct Laptop {
@@ -32,7 +32,7 @@ impl Laptop {
         let mut fill = Command::new("sh");
         fill.args(["-c", script]).arg(program()).args(["KAFKA_NODE_TEST_KAFKA_4_HOME", JAVA_17].map(provided));
         assert!(fill.current_dir(&home).output().expect("a shell").status.success());
-        chown(&home, Some(NOBODY), Some(NOBODY)).expect("the tests run as root");
+        chown(&home, Some(UNPRIVILEGED_ID), Some(UNPRIVILEGED_ID)).expect("the tests run as root");
         Laptop { home, running: None }
     }
 
@@ -42,7 +42,7 @@ impl Laptop {
 
     fn shell(&self, line: &str) -> Command {
         let mut shell = Command::new("sh");
-        shell.args(["-c", line]).current_dir(&self.home).uid(NOBODY).gid(NOBODY).env_clear();
+        shell.args(["-c", line]).current_dir(&self.home).uid(UNPRIVILEGED_ID).gid(UNPRIVILEGED_ID).env_clear();
         shell.env("HOME", self.home.path()).env("JAVA_HOME", self.path("java"));
         shell.env("PATH", format!("{}:/usr/bin:/bin", self.home.path().display()));
         shell

@@ -186,7 +186,8 @@ mod tests {
             let observers = lags.iter().map(observer).collect();
             needs_no_turn(&config, &QuorumSeen { leader: 1001, epoch: 1, high_watermark: 9, voters: vec![], observers })
         };
-        let (second, third) = ((2, Some(0)), (3, Some(500)));
+        let second = (2, Some(0));
+        let third = (3, Some(500));
         assert!(acts(&[(1, Some(6500)), second, third]));
         assert!(!acts(&[(1, Some(5900)), second, third]), "another node may act on a check that counted on it");
         assert!(!acts(&[(1, Some(6500)), second, (3, Some(6500))]), "the third node would get the same answer");
