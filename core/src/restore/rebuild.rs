@@ -232,6 +232,8 @@ fn topic(facts: &Facts<'_>, defaults: &Defaults, name: &str, found: &Found<'_>) 
         partitions.extend(partition(facts, index, found.get(&index), assigned, most_replicas));
     }
     let mut settings = match former {
+        // A presence counts for less than a minute, so its retention deletes nothing of value.
+        Some(_) if name == topic_settings::PRESENCE_TOPIC => Settings::new(),
         Some(former) => {
             let extents = found.values().flat_map(BTreeMap::values).map(|replica| replica.extent);
             retention::of_restored(&former.settings, defaults, extents, facts.now)

@@ -170,6 +170,17 @@ fn an_unknown_topic_loses_no_record_to_any_default_and_an_internal_one_is_as_kaf
 }
 
 #[test]
+fn the_retention_of_the_presences_is_not_held() {
+    for (name, is_held) in [("orders", true), ("__kafka_node_presence", false)] {
+        let mut former = backup(&[&[1]], &[("cleanup.policy", "compact,delete"), ("retention.ms", "3600000")]);
+        let stored = former.topics.remove("orders").expect("the topic");
+        former.topics.insert(name.to_owned(), stored);
+        let topic = orders("", &former, &[(1, Replica { topic: name.to_owned(), ..replica(0, 0, 9) })]);
+        assert_eq!(topic.settings.contains_key("retention.ms"), is_held, "{name}");
+    }
+}
+
+#[test]
 fn the_records_of_a_rebuilt_topic_are_read_back() {
     let rebuilt = rebuilt("", &Former::default(), &[(1, replica(0, 0, 9)), (2, replica(0, 0, 10))]).expect("topics");
     for (release, last_leader) in [("3.6.2", None), ("4.4.0", Some(BrokerId(2)))] {
