@@ -87,16 +87,16 @@ pub(super) fn cause_lines(cause: &Finding) -> [String; 2] {
 pub(super) fn help(denial: &Denial) -> &'static str {
     match denial {
         Denial::ViewUnread { .. } => {
-            "check that the brokers and the ZooKeeper servers or controllers respond: kafka-node status --cluster"
+            "check that the brokers and the quorum members respond: kafka-node status --cluster"
         }
         Denial::BrokersMissing { .. } => {
             "start these brokers first; if one does not start, run on its node: kafka-node why"
         }
         Denial::NoMajority { .. } | Denial::MembersNotServing { .. } => {
-            "start the other ZooKeeper servers or controllers first; if one does not become ready, run on its node: kafka-node why"
+            "start the other quorum members first; if one does not become ready, run on its node: kafka-node why"
         }
         Denial::MembersLagging { .. } => {
-            "wait until these ZooKeeper servers or controllers have caught up; if they do not, check their disks and network"
+            "wait until these quorum members have caught up; if they do not, check their disks and network"
         }
         Denial::Offline { .. } => {
             "start the brokers that have replicas of these partitions; kafka-node recover --dry-run names them"
