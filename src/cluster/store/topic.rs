@@ -98,7 +98,9 @@ impl Topic {
         path: &str,
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
-        let (deadline, mut failed, mut pause) = (Deadline::after(limit), false, RETRY_PAUSE);
+        let deadline = Deadline::after(limit);
+        let mut pause = RETRY_PAUSE;
+        let mut failure: Option<String> = None;
         loop {
             let answer = self.try_to_change(deadline, path, &edit).await;
             if matches!(answer, Err(StoreError::Failed(_))) {
@@ -108,14 +110,16 @@ impl Topic {
                 Err(error @ (StoreError::Conflict | StoreError::NotSent(_) | StoreError::Failed(_)))
                     if deadline.left() > RETRY_PAUSE =>
                 {
-                    failed |= matches!(error, StoreError::Failed(_));
+                    if let StoreError::Failed(reason) = error {
+                        failure = Some(reason);
+                    }
                     sleep(scattered(pause.min(deadline.left() / 2))).await;
                     pause = LONGEST_PAUSE.min(pause * 2);
                 }
                 // An earlier try may have written something, and this try may be refused for that reason.
-                Err(StoreError::Refused(reason) | StoreError::NotSent(reason)) if failed => {
-                    return Err(StoreError::Failed(reason));
-                }
+                Err(StoreError::Refused(reason)) if failure.is_some() => return Err(StoreError::Failed(reason)),
+                // The last try may have too little time to connect, so an earlier failure says more.
+                Err(error @ StoreError::NotSent(_)) => return Err(failure.map_or(error, StoreError::Failed)),
                 answer => return answer,
             }
         }
