@@ -50,7 +50,8 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
     edit_whole(path, text.as_bytes()).map(|()| copy).map_err(cannot)
 }
 
-fn reason(error: impl ToString) -> String {
+/// The text of an error in the configuration, without its leading `error: `.
+pub(crate) fn reason(error: impl ToString) -> String {
     error.to_string().trim_start_matches("error: ").to_owned()
 }
 

@@ -45,7 +45,7 @@ pub(crate) use cluster_id::random_id;
 pub use cluster_id::{IdOffer, offer_id};
 pub use download::Download;
 pub(crate) use download::named_version;
-pub(crate) use init::write_new_cluster;
+pub(crate) use init::{reason, write_new_cluster};
 pub(crate) use package::own_program;
 pub(crate) use step::quoted;
 pub use step::{Outcome, SetupStep, State};

@@ -25,7 +25,7 @@ use crate::config::{self, Config, Source, TRIAL_DROP_IN, TrialCluster};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::HostRoot;
 use crate::machine::sockets;
-use crate::setup::random_id;
+use crate::setup::{random_id, reason};
 
 pub(crate) use nodes::{News, Nodes, become_node, log_file};
 pub(crate) use release::Release;
@@ -238,8 +238,4 @@ fn create_directory(path: &Path) -> Result<(), String> {
 
 fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> String {
     move |error| format!("cannot {verb} {}: {error}", path.display())
-}
-
-fn reason(error: config::ConfigError) -> String {
-    error.to_string().trim_start_matches("error: ").to_owned()
 }
