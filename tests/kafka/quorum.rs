@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use kafka_node::apply::document::ApplyDoc;
 use kafka_node::client::kafka::broker::BrokerClient;
+use kafka_node::client::kafka::keep_fenced::FenceKeeper;
 use kafka_node::client::kafka::quorum::{Controller, ControllerOutcome, QuorumSeen, end_epoch, fence, probe};
 use kafka_node::client::kafka::settings::{Alteration, Resource};
 use kafka_node::cluster::documents::identity::NodeIdentity;
@@ -151,6 +152,23 @@ async fn brokers() -> Vec<i32> {
     seen.map(|seen| seen.brokers.keys().map(|broker| broker.0).collect()).unwrap_or_default()
 }
 
+/// The broker sends a heartbeat every 2 s, and each one unfences it.
+async fn a_running_broker_is_kept_fenced(dir: &Path, controllers: &[Controller], epoch: i64) {
+    let keeper = FenceKeeper::default();
+    let keep = |time| keeper.keep(controllers, BrokerId(VICTIM), epoch, time);
+    let fencings = |id| {
+        let log = fs::read_to_string(log_of(dir, id)).expect("a controller's log");
+        log.matches("Unfenced broker 4 has requested and been granted fencing").count()
+    };
+    let watch = async {
+        until("three fencings", async || ((1..=3).map(fencings).sum::<usize>() >= 3).then_some(())).await;
+        until("it is fenced", async || (brokers().await == [1]).then_some(())).await;
+        keep(Duration::ZERO).await;
+    };
+    tokio::join!(keep(START), watch);
+    until("it is back", async || (brokers().await == [1, VICTIM]).then_some(())).await;
+}
+
 async fn exchange(store: &Store, node: &NodeName) -> SharedState {
     let text = |text: &str| text.to_owned();
     let me = NodeIdentity {
@@ -283,6 +301,7 @@ fn a_killed_broker_is_fenced_and_a_killed_leader_succeeded_at_once() {
 
         assert_eq!(fence(&controllers, BrokerId(VICTIM), epoch + 1, LIMIT).await, FenceOutcome::AlreadyClosed);
         assert_eq!(brokers().await, [1, VICTIM], "another life's epoch fences nobody");
+        a_running_broker_is_kept_fenced(dir.path(), &controllers, epoch).await;
         jvms[3] = None;
         let killed = Instant::now();
         assert_eq!(fence(&controllers, BrokerId(VICTIM), epoch, LIMIT).await, FenceOutcome::Closed);

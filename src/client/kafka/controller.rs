@@ -84,7 +84,12 @@ impl Controller {
     /// The same controller, even if its certificate has expired.
     pub(crate) fn even_expired(&self) -> Controller {
         let target = if self.target == Target::Any { Target::Expired } else { self.target };
-        Controller { connector: self.connector.clone(), target, ..Controller::plain(self.id, self.address.clone()) }
+        Controller { target, ..self.with_own_connection() }
+    }
+
+    /// Unlike a clone, the result does not share the open connection.
+    pub(super) fn with_own_connection(&self) -> Controller {
+        Controller { idle: Arc::default(), turn: Arc::default(), ..self.clone() }
     }
 
     /// A client for the requests that controllers share with brokers. Only for short-lived processes.

@@ -17,6 +17,7 @@ pub(crate) mod grants;
 pub(crate) mod groups;
 pub mod hidden;
 pub(crate) mod inter_broker;
+pub mod keep_fenced;
 pub(crate) mod kept;
 pub(crate) mod metadata_log;
 pub mod prober;

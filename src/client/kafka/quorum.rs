@@ -49,8 +49,8 @@ const STALE_BROKER_EPOCH: i16 = 77;
 const CORRELATION: i32 = 1;
 
 /// The time limit of one exchange out of several: the controller may be on the machine that has failed.
-const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut
 /// off from the others still reports for some seconds that it leads, but it cannot commit anything.
 const LATER_EPOCH: Duration = Duration::from_millis(100);
@@ -174,17 +174,6 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
     done.unwrap_or(if fenced { FenceOutcome::Closed } else { FenceOutcome::Failed(last_error) })
 }
 
-/// Fences a running broker again and again for this `time`, because each of its own heartbeats unfences it.
-pub async fn keep_fenced(controllers: &[Controller], broker: BrokerId, epoch: i64, time: Duration) {
-    let repeat = async {
-        let Ok(leader) = leading(controllers, EXCHANGE_LIMIT).await else { return };
-        while let Ok(Some(_)) = heartbeat_to(leader, broker, epoch, HeartbeatRequest::Fence).await {
-            sleep(RETRY_PAUSE).await;
-        }
-    };
-    let _ = timeout(time, repeat).await;
-}
-
 /// Makes the active controller move the partition leaders of a running broker to other brokers. The broker would do
 /// that itself in its controlled shutdown, but without a quorum it would wait 5 minutes. Returns when the broker leads
 /// no partition. Gives up after `patience` without a valid reply, and at the latest after `limit`.
@@ -281,7 +270,7 @@ pub(crate) async fn leading(controllers: &[Controller], limit: Duration) -> Resu
 
 /// What a heartbeat in the broker's name requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HeartbeatRequest {
+pub(super) enum HeartbeatRequest {
     Fence,
     ShutDown,
 }
@@ -298,7 +287,7 @@ async fn heartbeat(
     heartbeat_to(leading(controllers, EXCHANGE_LIMIT).await?, broker, epoch, request).await
 }
 
-async fn heartbeat_to(
+pub(super) async fn heartbeat_to(
     leader: &Controller,
     broker: BrokerId,
     epoch: i64,

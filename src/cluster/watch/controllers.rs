@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::client::kafka::keep_fenced::FenceKeeper;
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome, QuorumSeen};
 use crate::config::{ClusterKind, Config};
 use crate::logs::entries::Journal;
@@ -63,6 +64,7 @@ pub(crate) struct Controllers {
     leader: AtomicI32,
     /// For each controller to which kafka-node has no access: the reason that was logged.
     no_access: Mutex<BTreeMap<i32, String>>,
+    keeper: FenceKeeper,
 }
 
 impl Controllers {
@@ -81,6 +83,7 @@ impl Controllers {
             broker: this.broker,
             grace: config.stop.grace,
             leader: AtomicI32::new(NO_CONTROLLER),
+            keeper: FenceKeeper::default(),
             no_access: Mutex::default(),
         })
     }
@@ -186,7 +189,7 @@ impl Controllers {
 
     /// Keeps this node's running broker, which is registered with this epoch, fenced for a moment.
     pub(crate) async fn keep_fenced(self: Arc<Self>, epoch: SessionId) {
-        quorum::keep_fenced(&self.all, self.broker, epoch.0, KEEP_FENCED).await;
+        self.keeper.keep(&self.all, self.broker, epoch.0, KEEP_FENCED).await;
     }
 
     /// Stops this node's broker, which is registered with this epoch: first the controller moves its partition leaders
