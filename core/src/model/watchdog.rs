@@ -121,6 +121,8 @@ pub enum FailoverOutcome {
     Safe,
     /// The broker is in the ISR of no partition that has a leader.
     Unneeded,
+    /// The same, but it has a replica of a partition without a leader, which it may be able to lead.
+    Awaited,
     /// Contains the reasons; never empty.
     Unsafe(Vec<SafetyMessage>),
 }

@@ -246,7 +246,7 @@ impl Supervisor {
     ) -> Result<(), NotFencedReason> {
         match takeover {
             FailoverOutcome::Safe => {}
-            FailoverOutcome::Unneeded => return Ok(()),
+            FailoverOutcome::Unneeded | FailoverOutcome::Awaited => return Ok(()),
             FailoverOutcome::Unsafe(denials) => return Err(NotFencedReason::NoFailover(denials)),
         }
         let whose = FencedBroker::Unreachable(node.clone());

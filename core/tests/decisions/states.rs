@@ -34,6 +34,7 @@ struct Driver {
     other_member: Option<Role>,
     ask: u64,
     fence: u64,
+    failover: u64,
     done: Vec<Action>,
 }
 
@@ -99,6 +100,7 @@ impl Driver {
             other_member,
             ask: 0,
             fence: 0,
+            failover: 0,
             done: Vec::new(),
         };
         driver.collect();
@@ -114,6 +116,7 @@ impl Driver {
                 Action::Spawn { role: Role::Kafka, run } => self.kafka = *run,
                 Action::Probe(Probe::Registration { ask }) => self.ask = *ask,
                 Action::Probe(Probe::Fence { ask, .. }) => self.fence = *ask,
+                Action::Probe(Probe::Failover { ask }) => self.failover = *ask,
                 _ => {}
             }
             self.done.push(action);
@@ -645,6 +648,22 @@ fn a_broker_on_a_stalled_disk_is_kept_fenced_until_the_disk_works_and_is_never_s
     driver.tell(Event::Fence { ask: driver.fence, outcome: FenceOutcome::Closed });
     report(&mut driver, Some(8));
     assert!(keeps(&driver) && !driver.ends(Role::Kafka), "{:?}", driver.done);
+    let unread = FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: "an election".to_owned() }.message()]);
+    for (outcome, is_kept) in [
+        (unread.clone(), true),
+        (unread, false),
+        (FailoverOutcome::Unneeded, true),
+        // Another node has fenced its broker too, and a partition has lost its last leader.
+        (FailoverOutcome::Awaited, false),
+        (FailoverOutcome::Safe, false),
+        (FailoverOutcome::Unneeded, true),
+    ] {
+        let ask = driver.failover;
+        driver.tell(Event::Failover { ask, outcome });
+        report(&mut driver, Some(11));
+        assert_ne!(driver.failover, ask, "the check is repeated");
+        assert_eq!(keeps(&driver), is_kept, "{:?}", driver.done);
+    }
     report(&mut driver, None);
     report(&mut driver, None);
     assert!(!keeps(&driver), "{:?}", driver.done);

@@ -62,8 +62,12 @@ fn other_disks_write(config: &Config, quorum: &QuorumSeen) -> bool {
 /// What follows if `broker` leaves every ISR. `lagging` are brokers that may be in an ISR, but cannot take over.
 pub fn judge_failover(view: &ClusterSnapshot, broker: BrokerId, lagging: &[BrokerId]) -> FailoverOutcome {
     let (mut too_few, mut under_replicated, mut is_needed) = (Counted::default(), Counted::default(), false);
+    let mut is_awaited = false;
     let can_take_over = |other: &BrokerId| *other != broker && !lagging.contains(other);
     for (topic, partition) in view.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
+        // With eligible leader replicas (Kafka 4), the last broker leaves the ISR too.
+        let electable = if partition.in_sync.is_empty() { &partition.replicas } else { &partition.in_sync };
+        is_awaited |= partition.leader.is_none() && electable.contains(&broker);
         // A partition without a leader is offline already.
         if partition.leader.is_none() || !partition.in_sync.contains(&broker) {
             continue;
@@ -90,6 +94,7 @@ pub fn judge_failover(view: &ClusterSnapshot, broker: BrokerId, lagging: &[Broke
     match (denials.is_empty(), is_needed) {
         (false, _) => FailoverOutcome::Unsafe(denials.iter().map(Denial::message).collect()),
         (true, true) => FailoverOutcome::Safe,
+        (true, false) if is_awaited => FailoverOutcome::Awaited,
         (true, false) => FailoverOutcome::Unneeded,
     }
 }
@@ -130,7 +135,9 @@ mod tests {
             (view(2, Some(1), &[1, 2, 3], &[1, 2]), "under-min-isr"),
             (view(1, Some(1), &[1, 2, 3], &[1, 2]), "under-replicated"),
             (view(2, Some(2), &[1, 2, 3], &[2]), "Unneeded"),
-            (view(1, None, &[1], &[1]), "Unneeded"),
+            (view(1, None, &[1, 2], &[2]), "Unneeded"),
+            (view(1, None, &[1], &[1]), "Awaited"),
+            (view(1, None, &[1, 2], &[]), "Awaited"),
         ] {
             assert_eq!(outcome(&view, &[]), expected, "{:?}", view.topics);
         }

@@ -37,6 +37,29 @@ pub(in crate::supervisor) struct FailoverCheck {
     last: Option<Checked>,
     /// The pause after the last result.
     pause: Duration,
+    hold: Hold,
+}
+
+/// Whether the results since a fencing allow to keep the broker fenced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Hold {
+    Held,
+    /// One check has failed, perhaps only for an election.
+    Doubted,
+    #[default]
+    Released,
+}
+
+impl Hold {
+    fn after(self, outcome: &FailoverOutcome) -> Hold {
+        match outcome {
+            FailoverOutcome::Unneeded => Hold::Held,
+            // The broker is in an ISR. If it was released, it takes a new permit to remove it.
+            FailoverOutcome::Safe => self,
+            FailoverOutcome::Unsafe(_) if self == Hold::Held => Hold::Doubted,
+            FailoverOutcome::Unsafe(_) | FailoverOutcome::Awaited => Hold::Released,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -51,7 +74,21 @@ impl FailoverCheck {
         let Some(asked) = self.timer.sent_at().filter(|_| self.timer.is_answer(ask)) else { return };
         self.timer.stop();
         self.pause = (self.pause * 2).clamp(FAILOVER_AGAIN, FAILOVER_AGAIN_CAP);
+        self.hold = self.hold.after(&outcome);
         self.last = Some(Checked { asked, answered: now, outcome });
+    }
+
+    /// The state for a stalled broker that is being fenced: earlier results no longer count.
+    pub(super) fn after_fencing() -> FailoverCheck {
+        FailoverCheck { hold: Hold::Held, ..FailoverCheck::default() }
+    }
+
+    /// Whether the broker that was fenced at `fenced` may stay so. Repeats the check meanwhile, because a second broker
+    /// may have failed or been fenced at the same time.
+    pub(super) fn may_hold(&mut self, fenced: Moment) -> bool {
+        self.wanted = true;
+        self.timer.start(self.last.as_ref().map_or(fenced, |last| last.answered) + FAILOVER_AGAIN);
+        self.hold != Hold::Released
     }
 }
 
@@ -59,9 +96,9 @@ impl FailoverCheck {
 fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMessage>> {
     match (outcome, remedy) {
         (FailoverOutcome::Safe, _)
-        | (FailoverOutcome::Unneeded, Remedy::Restart { .. })
+        | (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Restart { .. })
         | (_, Remedy::ReplaceVoter | Remedy::GoBack { .. }) => None,
-        (FailoverOutcome::Unneeded, Remedy::Fence(_)) => Some(Vec::new()),
+        (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Fence(_)) => Some(Vec::new()),
         // Other replicas cannot get in sync before this very broker has restarted.
         (FailoverOutcome::Unsafe(denials), Remedy::Restart { kind: HangKind::IsrFrozen, .. }) => {
             let others: Vec<_> = denials.iter().filter(|denial| denial.code != "under-replicated").cloned().collect();

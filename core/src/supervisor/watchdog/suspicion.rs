@@ -11,6 +11,7 @@
 //! # Invariants
 //! - A broker that is merely slow is never fenced: the other brokers would meet the same load.
 //! - One silence costs one session. A stalled broker is fenced again only if it is back in an ISR.
+//! - A broker is not kept fenced once the failover check says that a partition without a leader awaits it.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::supervisor::event::Action;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{EAGER_INTERVAL, KEEP_FENCED, KEEP_FENCED_LIMIT, STALLED_AGAIN};
 
-use super::permit::Needs;
+use super::permit::{FailoverCheck, Needs};
 
 #[derive(Debug)]
 pub(in crate::supervisor) struct Suspicion {
@@ -63,6 +64,10 @@ impl Supervisor {
             self.commit(now, remedy);
             self.fencing.add(now, whose, session);
             self.suspicion = Some(Suspicion { run, fenced: Some(now), renew_at: now });
+            if is_stalled {
+                self.failover = FailoverCheck::after_fencing();
+                self.keep_fenced(now);
+            }
         }
     }
 
@@ -86,7 +91,7 @@ impl Supervisor {
         else {
             return;
         };
-        if now >= *renew_at && now.since(*since) < KEEP_FENCED_LIMIT {
+        if now.since(*since) < KEEP_FENCED_LIMIT && self.failover.may_hold(*since) && now >= *renew_at {
             *renew_at = now + KEEP_FENCED / 2;
             self.out.act(Action::KeepFenced { session });
         }
