@@ -9,8 +9,8 @@ use crate::cargo::SIZE_LIMIT;
 use crate::files;
 
 /// Lines of code and bytes of a release build. `cargo xtask rpm` prints both.
-const MEASURED: (u64, u64) = (73_724, 18_699_200);
-/// Five builds of 51,000 to 74,000 lines had between 251 and 262 bytes a line.
+const MEASURED: (u64, u64) = (84_935, 20_898_488);
+/// Six builds of 51,000 to 85,000 lines had between 246 and 262 bytes a line.
 const ERROR_PERCENT: u64 = 3;
 
 /// Describes the estimate. Fails if it is above the limit by more than its error.
