@@ -10,12 +10,13 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
+use crate::machine::deadline::Deadline;
 use crate::model::BrokerId;
 
 use super::quorum::{Controller, EXCHANGE_LIMIT, HeartbeatRequest, RETRY_PAUSE, heartbeat_to, leading};
@@ -28,16 +29,22 @@ const CONNECTIONS: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct FenceKeeper {
-    /// The broker epoch to keep fenced, and until when.
-    order: Mutex<Option<(i64, Instant)>>,
+    order: Mutex<Option<Order>>,
     /// Locked by the call that sends the requests.
     sender: tokio::sync::Mutex<()>,
+}
+
+/// The broker epoch to keep fenced, and until when.
+#[derive(Debug)]
+struct Order {
+    epoch: i64,
+    until: Deadline,
 }
 
 impl FenceKeeper {
     /// Keeps `broker` fenced for this `time`. A call during that time only prolongs it, so the connections stay open.
     pub async fn keep(&self, controllers: &[Controller], broker: BrokerId, epoch: i64, time: Duration) {
-        *self.order.lock().unwrap_or_else(PoisonError::into_inner) = Some((epoch, Instant::now() + time));
+        *self.order() = Some(Order { epoch, until: Deadline::after(time) });
         let Ok(_sender) = self.sender.try_lock() else { return };
         while self.ordered_epoch().is_some() {
             if let Ok(leader) = leading(controllers, EXCHANGE_LIMIT).await {
@@ -72,7 +79,13 @@ impl FenceKeeper {
     }
 
     fn ordered_epoch(&self) -> Option<i64> {
-        let (epoch, until) = (*self.order.lock().unwrap_or_else(PoisonError::into_inner))?;
-        (Instant::now() < until).then_some(epoch)
+        match &*self.order() {
+            Some(order) if !order.until.is_over() => Some(order.epoch),
+            Some(_) | None => None,
+        }
+    }
+
+    fn order(&self) -> MutexGuard<'_, Option<Order>> {
+        self.order.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
