@@ -168,7 +168,7 @@ fn format(config: &Config, order: &Order) -> Result<(), String> {
     };
     match directory::format_as(&plan, wanted)? == wanted {
         true => Ok(()),
-        false => Err("the controller's directory has got another id since then".to_owned()),
+        false => Err("the controller's directory got another id meanwhile; run kafka-node recover again".to_owned()),
     }
 }
 
