@@ -12,14 +12,15 @@ use anyhow::{Result, ensure};
 use clap::Args;
 
 use crate::package::{self, Arch, emulation};
+use crate::suite;
 use crate::task::{Task, check_interrupt};
-use crate::{suite, testbed};
+use crate::testbed::{self, Clients};
 use parts::{Part, Work};
 use record::{Record, State};
 
 const COMMAND: &str = "cargo xtask release-check";
-/// The name of the test bed of all parts.
-const BED: &str = "rel";
+/// Has the results and the packages of the beds, in cargo's target directory.
+const DIRECTORY: &str = "release-check";
 
 /// The options of `cargo xtask release-check`.
 #[derive(Debug, Args)]
@@ -33,12 +34,14 @@ pub struct Options {
     /// First forget the results for this source tree
     #[arg(long)]
     afresh: bool,
+    #[command(flatten)]
+    clients: Clients,
 }
 
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     let parts = parts::all()?;
     parts::check_names(&parts, &options.only)?;
-    let dir = task.target.join("release-check");
+    let dir = task.target.join(DIRECTORY);
     let tree_now = || tree::id(&task.root, &dir);
     let mut record = Record::open(&dir.join("trees"), tree_now()?)?;
     if options.afresh {
@@ -57,7 +60,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let steps = due.into_iter().map(|part| (part.name.clone(), part));
     let done = suite::run_all(task, COMMAND, steps, |part| {
         task.print(part.work.to_string());
-        attempt(&mut record, part, tree_now, || perform(task, &part.work))
+        attempt(&mut record, part, tree_now, || perform(task, &part.work, options.clients))
     });
     task.print(progress(&parts, &record)?);
     done
@@ -107,15 +110,15 @@ fn progress(parts: &[Part], record: &Record) -> Result<String> {
 }
 
 /// Each part compiles what it needs, so it can run alone.
-fn perform(task: &Task, work: &Work) -> Result<String> {
-    let build = |family, arch| {
-        let options = package::Options { arch: Some(arch), binary: None, out: None, release: 1, quick: false };
+fn perform(task: &Task, work: &Work, clients: Clients) -> Result<String> {
+    let build = |family, arch, out| {
+        let options = package::Options { arch: Some(arch), binary: None, out, release: 1, quick: false };
         package::run(task, family, &options)
     };
     match work {
         Work::Build => package::build_both(task).map(|()| String::new()),
         Work::Package(family, arch) => {
-            let package = build(*family, *arch)?;
+            let package = build(*family, *arch, None)?;
             if *arch == Arch::Aarch64 {
                 emulation::run_packaged(task, *family, &package)?;
             }
@@ -124,9 +127,10 @@ fn perform(task: &Task, work: &Work) -> Result<String> {
         Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
         Work::Variants => crate::suite::variants(task),
         Work::Schedules => crate::suite::schedules(task),
-        Work::Bed { family, settings, scenarios } => {
-            let package = build(*family, Arch::X86_64)?;
-            testbed::test_on_fresh_bed(task, BED, *settings, package, scenarios).map(|()| String::new())
+        Work::Bed { bed, family, settings, scenarios } => {
+            // A part in another process must not replace the package while this one reads it.
+            let package = build(*family, Arch::X86_64, Some(task.target.join(DIRECTORY).join(bed)))?;
+            testbed::test_on_fresh_bed(task, bed, *settings, package, clients, scenarios).map(|()| String::new())
         }
     }
 }

@@ -76,9 +76,8 @@ enum Command {
         settings: Settings,
         #[command(flatten)]
         source: Source,
-        /// Records per second that the clients write; use fewer if several beds share the machine
-        #[arg(long, value_name = "RECORDS", default_value_t = bed::THROUGHPUT, value_parser = clap::value_parser!(u32).range(20..))]
-        throughput: u32,
+        #[command(flatten)]
+        clients: Clients,
         /// Leave the bed running
         #[arg(long)]
         keep: bool,
@@ -91,6 +90,14 @@ enum Command {
         #[arg(long)]
         keep_disks: bool,
     },
+}
+
+/// The options for the clients of the scenarios.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Clients {
+    /// Records per second that the clients write; use fewer if several beds share the machine
+    #[arg(long, value_name = "RECORDS", default_value_t = bed::THROUGHPUT, value_parser = clap::value_parser!(u32).range(20..))]
+    throughput: u32,
 }
 
 #[derive(Debug, Subcommand)]
@@ -148,9 +155,9 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         Command::Partition(Partition::Cut { one, other }) => network::cut(bed.named(one)?, bed.named(other)?)?,
         Command::Partition(Partition::Isolate { node }) => network::plug(bed.named(node)?, false)?,
         Command::Partition(Partition::Heal) => network::heal(&bed)?,
-        Command::Test { only, settings, source, throughput, keep } => {
+        Command::Test { only, settings, source, clients, keep } => {
             settings.check()?;
-            bed.throughput = *throughput;
+            bed.throughput = clients.throughput;
             bed.program = source.program(task, settings.root)?;
             let scenarios = chosen(only, bed.family(), settings)?;
             // First remove a bed with other settings, or the remains of a crashed run.
@@ -171,7 +178,8 @@ pub fn short(task: &Task) -> Result<()> {
     process::run(&mut cargo::cargo(task, &["build", "--workspace", "--bin", "kafka-node", "--example", "pages"]))?;
     let binary = cargo::stripped(task, &task.target.join("debug/kafka-node"))?;
     let package = install::package(task, Family::Rpm, Some(binary), 1)?;
-    test_on_fresh_bed(task, "short", Settings::of(1), package, &[scenarios::SHORT])
+    let clients = Clients { throughput: bed::THROUGHPUT };
+    test_on_fresh_bed(task, "short", Settings::of(1), package, clients, &[scenarios::SHORT])
 }
 
 /// Runs scenarios with this package, on a bed that has nothing left of an earlier run. Then removes the bed.
@@ -180,6 +188,7 @@ pub fn test_on_fresh_bed(
     name: &str,
     settings: Settings,
     package: PathBuf,
+    clients: Clients,
     scenarios: &[Scenario],
 ) -> Result<()> {
     install::prepare(task)?;
@@ -188,6 +197,7 @@ pub fn test_on_fresh_bed(
     down(&bed, false)?;
     bed.settings = settings;
     bed.program = package;
+    bed.throughput = clients.throughput;
     test(&bed, scenarios, false)
 }
 

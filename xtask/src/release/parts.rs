@@ -32,6 +32,8 @@ pub enum Work {
     Schedules,
     /// Scenarios on a fresh bed, with the package for x86_64.
     Bed {
+        /// The name of the bed. No other part has it, so parts can run at the same time.
+        bed: String,
         family: Family,
         settings: Settings,
         scenarios: Vec<Scenario>,
@@ -86,8 +88,8 @@ pub fn check_names(parts: &[Part], names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The parts `BED-1`, `BED-2`, .. with the named scenarios, or with all that fit the bed if there are no names.
-fn on_bed(bed: &str, family: Family, settings: Settings, names: &[&str]) -> Result<Vec<Part>> {
+/// The parts `KIND-1`, `KIND-2`, .. with the named scenarios, or with all that fit the bed if there are no names.
+fn on_bed(kind: &str, family: Family, settings: Settings, names: &[&str]) -> Result<Vec<Part>> {
     settings.check()?;
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut groups: Vec<Vec<Scenario>> = Vec::new();
@@ -97,8 +99,11 @@ fn on_bed(bed: &str, family: Family, settings: Settings, names: &[&str]) -> Resu
             _ => groups.push(vec![scenario]),
         }
     }
-    let part =
-        |(scenarios, number)| Part { name: format!("{bed}-{number}"), work: Work::Bed { family, settings, scenarios } };
+    let part = |(scenarios, number)| {
+        // The name of a bed has at most six characters.
+        let bed = format!("rel{kind:.1}{number}");
+        Part { name: format!("{kind}-{number}"), work: Work::Bed { bed, family, settings, scenarios } }
+    };
     Ok(groups.into_iter().zip(1..).map(part).collect())
 }
 
@@ -128,6 +133,17 @@ mod tests {
     fn no_part_may_take_longer_than_the_limit() -> Result<()> {
         for part in all()? {
             assert!(time_limit(scenarios(&part)) <= PART_LIMIT, "{}: {}", part.name, part.work);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn no_two_parts_share_a_bed() -> Result<()> {
+        let mut beds = BTreeSet::new();
+        for part in all()? {
+            if let Work::Bed { bed, .. } = part.work {
+                assert!(beds.insert(bed), "{}", part.name);
+            }
         }
         Ok(())
     }
