@@ -13,7 +13,7 @@ use crate::{cargo, files, process};
 
 /// The parts of `tests/processes` that start the program. The others call the library in their own process, so they
 /// would prove nothing about aarch64.
-const TESTS: [&str; 10] = [
+const TESTS: [&str; 11] = [
     "cert::",
     "cli::",
     "history::a_node_tells_of_a_crash",
@@ -24,6 +24,7 @@ const TESTS: [&str; 10] = [
     "setup::cluster_id::the_command_",
     "setup::init::",
     "terminal::",
+    "trial::",
 ];
 /// This test needs the supervisor's figures about itself. qemu 7.2 gives a process an invented `/proc/PID/stat` of its
 /// own, whose state is "0", and kafka-node refuses that.
