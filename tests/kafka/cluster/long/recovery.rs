@@ -194,7 +194,7 @@ mod variants {
         lose(&mut bed, &[1]);
         empty(&bed, 1, &MACHINE);
         bed.start(1);
-        bed.until(1, "holding its controller back", START, |s| waits_for(s, "member-empty") || waits_for(s, "finding"));
+        bed.until(1, "holding its controller back", START, |s| waits_for(s, "finding"));
         run(&bed, 1, "recover --lost kafkanode2 --yes", false, "kafkanode2 is not lost");
         let (second, third) = (backup(&bed, 2), backup(&bed, 3));
         run(&bed, 1, &format!("recover --from {second} --yes"), false, "ssh kafkanode3 sudo kafka-node backup -");
