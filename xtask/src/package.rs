@@ -109,7 +109,7 @@ fn check_contents(
         Family::Rpm => r#"rpm2archive - <"$0" | tar -xz"#,
         Family::Deb => r#"dpkg-deb -x "$0" ."#,
     };
-    let tree = task.target.join("suite/unpacked");
+    let tree = task.target.join(format!("suite/unpacked.{}", std::process::id()));
     files::remove(&tree)?;
     files::make_dir(&tree)?;
     process::output(Command::new("sh").args(["-c", unpack]).arg(package).current_dir(&tree))?;

@@ -62,6 +62,8 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         task.print(part.work.to_string());
         attempt(&mut record, part, tree_now, || perform(task, &part.work, options.clients))
     });
+    // Another command may have added results.
+    let record = Record::open(&dir.join("trees"), record.tree().to_owned())?;
     task.print(progress(&parts, &record)?);
     done
 }
