@@ -1,6 +1,6 @@
 //! Builds `kafka-node` for the tasks that run it, and checks the size of the release binary.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -13,10 +13,17 @@ use crate::task::{Task, seconds};
 /// The maximum size of the release binary in bytes (ADR 17).
 pub const SIZE_LIMIT: u64 = 24 * 1024 * 1024;
 
-/// The cargo that started this task, run in the root of the source tree.
+/// The cargo that started this task.
 pub fn cargo(task: &Task, args: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
-    command.args(args).current_dir(&task.root);
+    let mut command = builder(task, std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
+    command.args(args);
+    command
+}
+
+/// cargo, or a program that runs it, in the root of the source tree.
+pub fn builder(task: &Task, program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(&task.root);
     // `cargo run` has set these for xtask. If they differ from the last build, cargo builds ring again, and all crates
     // that depend on it.
     for (name, _) in std::env::vars_os() {

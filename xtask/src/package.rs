@@ -134,13 +134,12 @@ pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
         Arch::X86_64 => task.target.clone(),
         Arch::Aarch64 => task.target.join(arch.name()),
     };
-    let mut command = Command::new(&zig.zigbuild);
+    let mut command = cargo::builder(task, &zig.zigbuild);
     command
         .args(["zigbuild", "--release", "--package", "kafka-node", "--bin", "kafka-node", "--target"])
         .arg(format!("{}.{CEILING}", arch.target()))
         .arg("--target-dir")
         .arg(&directory)
-        .current_dir(&task.root)
         .envs(rustc.map(|rustc| ("RUSTC", rustc)))
         .env("CARGO_ZIGBUILD_ZIG_PATH", &zig.zig)
         .env("CARGO_ZIGBUILD_CACHE_DIR", cache.join("zigbuild"))
