@@ -100,6 +100,11 @@ impl Config {
         }
     }
 
+    /// The configuration of the node before the migration and after its way back, if the cluster still has ZooKeeper.
+    pub fn before_migration(&self) -> Option<Config> {
+        Some(Config { kind: ClusterKind::ZooKeeper, ..self.with_zookeeper()?.clone() })
+    }
+
     /// The configuration of the node after the migration, if the cluster has controllers or will have them.
     pub fn after_migration(&self) -> Option<Config> {
         let kraft = self.with_controllers()?;

@@ -82,11 +82,11 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     let release = |migration| Release { kafka: check.kafka.clone(), protocol: None, migration };
     let mut quorum = None;
     let report = match &check.cluster {
-        // On the way back from a migration, an old release still uses ZooKeeper.
+        // On the way back from a migration, an old release uses ZooKeeper, and starts when the controllers are gone.
         None => {
             let migration = chosen_release(config).and_then(|chosen| chosen.migration);
             let migration = migration.filter(|migration| migration.phase == MigrationPhase::Done);
-            examine(config, config.with_zookeeper().unwrap_or(config), release(migration))
+            examine(config, config.before_migration().as_ref().unwrap_or(config), release(migration))
         }
         Some(cluster) => match logins::examine(config, cluster) {
             Ok((next, access)) => {
@@ -149,6 +149,7 @@ async fn unreachable_controllers(config: &Config) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::symlink;
     use std::path::Path;
 
     use crate::machine::node_config::in_phase;
@@ -156,7 +157,7 @@ mod tests {
 
     use super::*;
 
-    /// A node with ZooKeeper in its configuration, Kafka 3.9.1 in `[kafka] home`, two later releases beside it, and the
+    /// A node with ZooKeeper in its configuration, Kafka 3.9.1 in `[kafka] home`, three other releases beside it, and the
     /// data of a broker that has used ZooKeeper.
     fn node(root: &Path) -> Config {
         for (file, text) in [
@@ -164,6 +165,8 @@ mod tests {
             ("java/bin/java", ""),
             ("kafka/libs/kafka_2.13-3.9.1.jar", ""),
             ("kafka/libs/zookeeper-3.8.4.jar", ""),
+            ("kafka-2.6.0/libs/kafka_2.13-2.6.0.jar", ""),
+            ("kafka-2.6.0/libs/zookeeper-3.5.8.jar", ""),
             ("kafka-4.3.1/libs/kafka_2.13-4.3.1.jar", ""),
             ("kafka-4.4.0/libs/kafka_2.13-4.4.0.jar", ""),
             ("data/meta.properties", "version=0\nbroker.id=1\ncluster.id=orders\n"),
@@ -198,6 +201,23 @@ mod tests {
         assert!(!answer.problems.iter().any(|problem| problem.contains("identity-")), "{answer:#?}");
         assert!(!answer.ran_kafka_4);
         assert!(root.path().join("data/.kafka-node-release").exists(), "the data records the migration");
+    }
+
+    #[test]
+    fn the_release_of_the_way_back_need_not_run_a_controller() {
+        for phase in [MigrationPhase::Enabled, MigrationPhase::Copying, MigrationPhase::Brokers] {
+            let root = tempfile::tempdir().expect("a directory");
+            let config = node(root.path());
+            // This Java gives no verdict, so each service that it is asked about gets a remark.
+            let java = root.path().join("java/bin/java");
+            fs::remove_file(&java).and_then(|()| symlink("/bin/true", &java)).expect("a program");
+            let migration = Some(Migration { phase, cluster: "orders".to_owned(), bridge: None });
+            save(&config, &Release { kafka: "3.9.1".to_owned(), protocol: None, migration }).expect("saved");
+            let check = ReleaseCheck { kafka: "2.6.0".to_owned(), ..ReleaseCheck::default() };
+            let answer = answer_for(&in_phase(config).expect("valid"), &check);
+            let is_examined = |role| answer.remarks.iter().any(|it| it.contains(&format!("the properties of {role}")));
+            assert!(is_examined(Role::Kafka) && !is_examined(Role::Controller), "{phase:?}: {answer:#?}");
+        }
     }
 
     #[test]
