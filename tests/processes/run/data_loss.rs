@@ -152,9 +152,9 @@ fn a_kraft_broker_waits_while_the_cluster_cannot_say_who_has_the_partitions_of_a
     let text = text.replace("id = 109\n", "id = 109\nroles = [\"kafka\"]\n").replace("[zookeeper]", "[controller]");
     fs::write(node.path("kafka-node.toml"), text + other).expect("written");
     node.run();
-    // The reason comes from the child process, which has tried to find a broker.
-    let status = node.status_with("waiting", |status| waits_for(status, "may have the only copy of orders-0"));
-    assert!(waits_for(&status, "no controller is active"), "{status:#}");
+    // The reason comes from the child process, which has tried to find a broker. A slow child is killed, and repeated.
+    let status = node.status_with("waiting", |status| waits_for(status, "no controller is active"));
+    assert!(waits_for(&status, "may have the only copy of orders-0"), "{status:#}");
 }
 
 #[test]
