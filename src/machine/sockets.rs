@@ -21,16 +21,22 @@ const CONNECTED: &str = "01";
 
 /// All listening sockets on one of `ports`, each with the process that has it, if that is visible.
 pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
+    let listener = |(address, inode): (SocketAddr, u64)| {
+        let holder = holder(root, inode);
+        // A process that stops may close its socket during the search.
+        let is_open = holder.is_some() || listening(root, ports).contains(&(address, inode));
+        is_open.then(|| Listener { address: address.ip(), port: address.port(), holder })
+    };
+    listening(root, ports).into_iter().filter_map(listener).collect()
+}
+
+/// Address and inode of each listening socket on one of `ports`.
+fn listening(root: &HostRoot, ports: &[u16]) -> Vec<(SocketAddr, u64)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::read(root.at(table)).ok());
     let mut sockets: Vec<_> = tables.flat_map(|bytes| sockets(&bytes, LISTEN)).collect();
     sockets.retain(|(address, _)| ports.contains(&address.port()));
     sockets.dedup();
-    let listener = |(address, inode): (SocketAddr, u64)| Listener {
-        address: address.ip(),
-        port: address.port(),
-        holder: holder(root, inode),
-    };
-    sockets.into_iter().map(listener).collect()
+    sockets
 }
 
 /// The addresses from which connections to one of `listeners` are established. A busy broker's table has megabytes.
@@ -154,6 +160,10 @@ pub struct Listener {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
+    use nix::sys::stat::Mode;
+    use nix::unistd::mkfifo;
     use proptest::prelude::*;
 
     use super::*;
@@ -179,6 +189,27 @@ mod tests {
             assert!(!has(local, LISTEN, 995) && !has(local, CONNECTED, 0), "{local}");
         }
         assert!(!has("0200007F:25AE", LISTEN, 1000) && !has("0100007F:25AF", LISTEN, 1000));
+    }
+
+    #[test]
+    fn a_socket_without_a_holder_counts_only_if_it_is_still_open() {
+        const LINE: &str = "0: 00000000:2384 00000000:0000 0A 0:0 00:0 0 0 0 99 1\n";
+        let directory = tempfile::tempdir().expect("a directory");
+        let root = HostRoot { root: directory.path().to_owned(), environment: Default::default() };
+        let table = root.at("/proc/net/tcp");
+        fs::create_dir_all(root.at("/proc/net")).expect("a directory");
+        mkfifo(&table, Mode::S_IRWXU).expect("a pipe");
+        std::thread::scope(|scope| {
+            // Only the first reader sees the socket.
+            scope.spawn(|| {
+                let mut pipe = fs::File::create(&table).expect("a reader");
+                fs::remove_file(&table).and_then(|()| pipe.write_all(LINE.as_bytes())).expect("written");
+            });
+            assert_eq!(listeners(&root, &[9092]), []);
+        });
+        fs::write(&table, LINE).expect("written");
+        let stranger = Listener { address: Ipv4Addr::UNSPECIFIED.into(), port: 9092, holder: None };
+        assert_eq!(listeners(&root, &[9092]), [stranger]);
     }
 
     proptest! {
