@@ -198,6 +198,21 @@ fn what_kafka_refuses_on_one_host_reaches_no_host() {
 }
 
 #[test]
+fn a_run_for_one_host_is_refused_only_if_the_configuration_has_changed() {
+    let run = |dir, running: &[&str], option: &str| {
+        let config = json!({ "kafka": { "jvm_options": [option] } });
+        let variables = json!({ "kafka_node_config": config, "kafka_node_owner": { "group": "root" } });
+        play_in(dir, "configure", running, &["--limit=k2", "--extra-vars", &variables.to_string()])
+    };
+    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), &[], "-Xss1m");
+    assert_eq!(failure, "");
+    let (dir, failure) = run(dir, &["k2"], "-Xss1m");
+    assert_eq!(failure, "");
+    let (_, failure) = run(dir, &["k2"], "-Xss2m");
+    assert!(failure.contains("The configuration has changed."), "{failure}");
+}
+
+#[test]
 fn the_role_waits_for_a_silent_node_but_does_not_retry_a_refusal() {
     let (dir, failure) = play("apply", &["k1", "k2", "k3"], &["--extra-vars=codes=node-silent,setting-refused"]);
     assert!(failure.contains("setting-refused"), "{failure}");

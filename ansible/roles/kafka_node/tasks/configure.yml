@@ -7,7 +7,8 @@
 - name: Remember that, and the checksum of the configuration
   ansible.builtin.set_fact:
     kafka_node_runs: "{{ kafka_node_unit.status.MainPID | int > 0 }}"
-    kafka_node_digest: "{{ lookup('ansible.builtin.template', 'kafka-node.toml.j2') | hash('sha1') }}"
+    # With convert_data, the lookup would print lists with other quotes than the file has.
+    kafka_node_digest: "{{ lookup('ansible.builtin.template', 'kafka-node.toml.j2', convert_data=false) | hash('sha1') }}"
 
 - name: Read the checksum of the file on the host
   ansible.builtin.stat:
