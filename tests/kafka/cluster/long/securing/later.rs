@@ -133,7 +133,7 @@ fn expire_and_come_back(bed: &Bed) {
     renew(bed, 1000);
     assert_eq!(served_by(bed, &certs(bed).join("admin.properties")), 3);
     // A restart would fail if a dynamic setting still named the temporary trust store.
-    bed.until_printed(1, "status --cluster", "healthy");
+    run(bed, "status --cluster --wait 3m", true, "");
     run(bed, "roll restart --because test", true, "");
     assert!(bed.nodes().all(|n| !bed.node_dir(n).join("state/truststore-with-expired").exists()));
 }
