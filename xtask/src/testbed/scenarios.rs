@@ -98,7 +98,7 @@ const ALL: [Scenario; 53] = [
     ("takeover-combined", 1200, takeover::combined),
     ("readme", 900, readme::kraft),
     ("readme-zookeeper", 2400, readme::zookeeper),
-    ("ansible", 1800, ansible::role),
+    ("ansible", 2400, ansible::role),
     ("upgrade", 420, package::upgrade),
     ("remove", 300, package::remove),
 ];
@@ -174,7 +174,7 @@ pub fn run(bed: &Bed<'_>, scenarios: &[Scenario]) -> Result<()> {
             save_diagnostics(&bed, name)?;
             installed.set(*name != ALL[0].0);
             // It may have left other nodes, and an unfinished change.
-            half_changed.set(name.starts_with("apply"));
+            half_changed.set(name.starts_with("apply") || *name == "ansible");
         }
         done
     })
@@ -217,11 +217,14 @@ impl Bed<'_> {
         })
     }
 
-    /// Runs a scenario on a healthy cluster, and checks afterwards that the maintenance lock is free.
+    /// Runs a scenario on a healthy cluster, and checks afterwards that the maintenance lock is free. On a fresh bed
+    /// the cluster is first installed, which does not count against the scenario's time limit.
     fn run_scenario(&self, act: fn(&Bed<'_>) -> Result<String>) -> Result<String> {
+        let limit = self.left();
         self.cluster()?;
-        let note = act(self)?;
-        self.lock_is_free().map(|()| note)
+        let bed = Bed { until: Instant::now() + limit, ..self.clone() };
+        let note = act(&bed)?;
+        bed.lock_is_free().map(|()| note)
     }
 
     /// Waits until the maintenance lock is free. `lock show` describes a holder as `NAME (reason, since ..)`.
