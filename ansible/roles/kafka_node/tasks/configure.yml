@@ -7,8 +7,10 @@
 - name: Remember that, and the checksum of the configuration
   ansible.builtin.set_fact:
     kafka_node_runs: "{{ kafka_node_unit.status.MainPID | int > 0 }}"
-    # With convert_data, the lookup would print lists with other quotes than the file has.
-    kafka_node_digest: "{{ lookup('ansible.builtin.template', 'kafka-node.toml.j2', convert_data=false) | hash('sha1') }}"
+    kafka_node_digest: "{{ lookup('ansible.builtin.template', 'kafka-node.toml.j2', **verbatim) | hash('sha1') }}"
+  vars:
+    # Without the option, lists get other quotes than in the file. Later releases do not need it, and warn about it.
+    verbatim: "{{ {'convert_data': false} if ansible_version.full is version('2.19', '<') else {} }}"
 
 - name: Read the checksum of the file on the host
   ansible.builtin.stat:
