@@ -21,7 +21,7 @@ public class Load {
         try (var producer = new KafkaProducer<>(properties, new StringSerializer(), new StringSerializer())) {
             producer.send(new ProducerRecord<>("t", "first")).get();
             System.out.println("writing");
-            while (System.in.available() == 0) {
+            do {
                 String key = UUID.randomUUID().toString();
                 long begun = System.currentTimeMillis();
                 producer.send(new ProducerRecord<>("t", key, key), (written, error) -> {
@@ -30,7 +30,7 @@ public class Load {
                     else if (failed.incrementAndGet() < 5) System.out.println(error);
                 });
                 Thread.sleep(100);
-            }
+            } while (System.in.available() == 0);
         }
         int written = unread.size();
         try (var consumer = new KafkaConsumer<>(properties, new StringDeserializer(), new StringDeserializer())) {
