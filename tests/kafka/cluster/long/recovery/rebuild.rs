@@ -27,7 +27,11 @@ fn lose_metadata(bed: &mut Bed) {
     bed.cut_power(None);
     bed.nodes().for_each(|n| remove_metadata(bed, n));
     bed.nodes().for_each(|n| bed.start(n));
-    bed.nodes().for_each(|n| _ = bed.until_printed(n, "why", "finding: "));
+    for n in bed.nodes() {
+        let roles = bed.load(n).expect("valid").nodes[n - 1].roles;
+        let is_member = roles.zookeeper || roles.controller;
+        bed.until_printed(n, "why", if is_member { "finding: " } else { "quorum: no response from kafkanode1" });
+    }
     bed.until_printed(1, "why", "from a backup or the brokers' disks");
 }
 
