@@ -1,15 +1,21 @@
 //! Actions of the supervisor that tell another process something and wait for no answer. They share the connections of
 //! the probes.
 //!
-//! Effects: TCP connections, a task for each message.
+//! Effects: TCP connections, a task for each message; listens in the place of ZooKeeper, and reads its key store.
 
 #![allow(clippy::disallowed_methods)] // effects, for the reason above
 
+use std::sync::Arc;
+
 use tokio::task::spawn_blocking;
+use tokio_rustls::TlsAcceptor;
 
 use crate::client::zookeeper::fence;
+use crate::cluster::watch::certificates::zookeeper_identity;
 use crate::cluster::watch::controllers;
+use crate::config::Config;
 use crate::model::{Priority, Role};
+use crate::security::tls;
 use crate::supervisor::Action;
 
 use super::probes::Probes;
@@ -55,14 +61,34 @@ impl Probes {
     /// Responds to the broker with this pid in place of this node's stopped ZooKeeper, until this process exits.
     pub fn answer_as_zookeeper(&self, broker: i32) {
         let (address, journal) = (self.address(Role::ZooKeeper), self.journal.clone());
-        tokio::spawn(async move {
-            let error = fence::report_expired_session(&address, broker).await;
-            journal.say(
-                Priority::Warning,
-                format!(
-                    "the broker may not finish its shutdown: ZooKeeper is down, and kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}; check that port with ss -ltnp"
-                ),
-            );
-        });
+        let warn = move |failure: String| {
+            let text = format!("the broker may not finish its shutdown: ZooKeeper is down, and {failure}");
+            journal.say(Priority::Warning, text);
+        };
+        if let Some(port) = self.plan.config.zookeeper_tls_port() {
+            let (plan, warn) = (self.plan.clone(), warn.clone());
+            tokio::spawn(async move { warn(answer_with_tls(&plan.config, port, broker).await) });
+        }
+        // The broker may have started before TLS was configured.
+        tokio::spawn(async move { warn(answer(&address, None, broker).await) });
+    }
+}
+
+/// Tells the broker that its session has expired. Returns only with the reason why that is impossible.
+async fn answer(address: &str, tls: Option<TlsAcceptor>, broker: i32) -> String {
+    let error = fence::report_expired_session(address, tls, broker).await;
+    format!(
+        "kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}; check that port with ss -ltnp"
+    )
+}
+
+/// The same on the secure client port, with the certificate that is now in the stopped server's key store.
+async fn answer_with_tls(config: &Config, port: u16, broker: i32) -> String {
+    let address = format!("{}:{port}", config.this_node().address);
+    match zookeeper_identity(config).await.and_then(|identity| tls::server(&identity)) {
+        Ok(server) => answer(&address, Some(Arc::new(server).into()), broker).await,
+        Err(error) => {
+            format!("kafka-node cannot use ZooKeeper's key to tell the broker that its session has expired: {error}")
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! TLS for `connector` and `certificates`, with the rules of Java's clients: which certificates of brokers are
-//! accepted, and one sentence for each kind of failed handshake.
+//! accepted, and one sentence for each kind of failed handshake. `runtime::notices` also needs a server.
 //!
 //! rustls alone would reject a certificate with a common name but without alternative names, which is common in Kafka
 //! clusters. `chain` has the rules for authorities.
@@ -19,7 +19,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, InvalidMessage, OtherError,
-    SignatureScheme,
+    ServerConfig, SignatureScheme,
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -111,6 +111,14 @@ fn client_with(
     };
     config.resumption = Resumption::in_memory_sessions(SESSIONS);
     Ok(config)
+}
+
+/// The configuration of a server that asks for no certificate. The caller must know its client by other means.
+pub(crate) fn server(identity: &Identity) -> Result<ServerConfig, AccessError> {
+    let key = Arc::new(SingleCertAndKey::from(certified(identity)?));
+    let config = ServerConfig::builder_with_provider(Arc::new(provider())).with_safe_default_protocol_versions();
+    let config = config.map_err(|error| AccessError::Handshake(error.to_string()))?;
+    Ok(config.with_no_client_auth().with_cert_resolver(key))
 }
 
 fn provider() -> CryptoProvider {

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 fn beside_answers<T>(address: &str, broker: u32, talk: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         tokio::select! {
-            error = report_expired_session(address, broker as i32) => panic!("{error}"),
+            error = report_expired_session(address, None, broker as i32) => panic!("{error}"),
             said = talk => said,
         }
     })

@@ -21,9 +21,10 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 use zookeeper_client::Error;
 
 use crate::machine::deadline::Deadline;
@@ -171,12 +172,12 @@ fn password(session: SessionId) -> [u8; 16] {
 }
 
 /// Reports to the process `prober`, in the place of the ZooKeeper server at `address` (`host:port`), that its session
-/// has expired. Returns only if it cannot listen there.
+/// has expired; with `tls` on its secure client port. Returns only if it cannot listen there.
 ///
 /// The broker then opens a new session, reads znodes, and tries to become the controller. So every read gets the reply
 /// "no node" and every write "not authorized", never a success. Other processes get no reply, because they would
 /// believe it too.
-pub async fn report_expired_session(address: &str, broker: i32) -> io::Error {
+pub async fn report_expired_session(address: &str, tls: Option<TlsAcceptor>, broker: i32) -> io::Error {
     let until = Deadline::after(BIND_LIMIT);
     let listener = loop {
         match TcpListener::bind(address).await {
@@ -188,8 +189,12 @@ pub async fn report_expired_session(address: &str, broker: i32) -> io::Error {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
+                // Connections of other processes are closed without a reply.
                 if is_connection_of(broker, from) {
-                    tokio::spawn(handle_client(stream)); // connections of other processes are closed without a reply
+                    match tls.clone() {
+                        Some(tls) => tokio::spawn(async move { handle_client(tls.accept(stream).await?).await }),
+                        None => tokio::spawn(handle_client(stream)),
+                    };
                 }
             }
             Err(_) => sleep(BIND_PAUSE).await, // this connection failed, or there are no free file descriptors
@@ -197,11 +202,11 @@ pub async fn report_expired_session(address: &str, broker: i32) -> io::Error {
     }
 }
 
-async fn handle_client(mut stream: TcpStream) -> io::Result<()> {
+async fn handle_client(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let mut reply = connect_reply(&packet(&mut stream, 0..=MAX_PACKET).await?);
     while let Some((bytes, last)) = reply {
-        stream.write_u32(bytes.len() as u32).await?;
-        stream.write_all(&bytes).await?;
+        stream.write_all(&[&(bytes.len() as u32).to_be_bytes(), bytes.as_slice()].concat()).await?;
+        stream.flush().await?;
         if last {
             // Read what the broker has sent in the meantime. Otherwise the kernel sends a reset, which could arrive
             // before the reply is read.
@@ -214,7 +219,7 @@ async fn handle_client(mut stream: TcpStream) -> io::Result<()> {
 }
 
 /// Reads a request or a reply. It begins with its length, which must be in `lengths`.
-async fn packet(stream: &mut TcpStream, lengths: RangeInclusive<u32>) -> io::Result<Vec<u8>> {
+async fn packet(stream: &mut (impl AsyncRead + Unpin), lengths: RangeInclusive<u32>) -> io::Result<Vec<u8>> {
     let length = stream.read_u32().await?;
     if !lengths.contains(&length) {
         return Err(io::Error::other("the reply is not from ZooKeeper"));

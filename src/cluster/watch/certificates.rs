@@ -40,9 +40,11 @@ use requests::{DynamicSettings, STORE_KEYS, TRUST_KEY, dynamic_settings, listene
 const HANDSHAKE: Duration = Duration::from_secs(2);
 /// The limit for the query of these settings during an examination.
 const DESCRIBE: Duration = Duration::from_secs(1);
+/// The name of the store whose certificate a ZooKeeper server shows to its clients.
+const ZOOKEEPER_SERVER: &str = "zookeeper-server";
 /// The stores for TLS with ZooKeeper: the service, a name for messages and metrics, and the prefix of the properties.
 const ZOOKEEPER_STORES: [(Role, &str, &str); 3] = [
-    (Role::ZooKeeper, "zookeeper-server", "ssl.keyStore"),
+    (Role::ZooKeeper, ZOOKEEPER_SERVER, "ssl.keyStore"),
     (Role::ZooKeeper, "zookeeper-quorum", "ssl.quorum.keyStore"),
     (Role::Kafka, "zookeeper-client", "zookeeper.ssl.keystore"),
 ];
@@ -208,6 +210,19 @@ async fn overridden(
             }
         }
     }
+}
+
+/// The key and certificate that this node's ZooKeeper server shows to its clients.
+pub(crate) async fn zookeeper_identity(config: &Config) -> Result<Identity, AccessError> {
+    let unknown = || {
+        AccessError::Settings(
+            "set ssl.keyStore.location and ssl.keyStore.password in [zookeeper.properties], and no passwordPath"
+                .to_owned(),
+        )
+    };
+    let store = zookeeper_stores(config).into_iter().find(|store| store.listener.name == ZOOKEEPER_SERVER);
+    let (certificate, identity) = store.ok_or_else(unknown)?.read(None).await.ok_or_else(unknown)?;
+    identity.ok_or_else(|| certificate.problem.unwrap_or_else(unknown))
 }
 
 /// The key stores of this node for TLS with ZooKeeper, in the form of a listener's properties. Names and authorities

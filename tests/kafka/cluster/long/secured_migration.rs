@@ -233,7 +233,9 @@ mod variants {
         assert_rights(&bed, "late").await;
         let znodes = inventory::copy(&config, LIMIT).await.expect("all znodes");
         assert!(znodes.contains("/config/users/late") && !znodes.contains("producer_byte_rate"), "{znodes}");
-        stop_all_cleanly(&mut bed, &[1, 2, 3]);
+        // The last broker has no quorum.
+        stop_all_cleanly(&mut bed, &[1, 2]);
+        stop_all_cleanly(&mut bed, &[3]);
         assert_nothing_left(&bed);
         // The ids that Kafka makes can contain any three characters.
         let texts = [bed.log_text(1), bed.log_text(2), bed.log_text(3), znodes].concat();

@@ -1,6 +1,6 @@
 //! Three ZooKeeper servers get TLS for the quorum and for clients, by the three rolling restarts of
 //! `docs/zookeeper/zookeeper-security.md`. The test restarts the nodes itself and starts the broker last, because
-//! `kafka-node roll` would take minutes.
+//! `kafka-node roll` would take minutes. With TLS, a broker also stops cleanly without a quorum.
 
 use std::fs;
 use std::net::TcpStream;
@@ -64,5 +64,32 @@ fn tls_for_zookeeper_is_switched_on_by_three_rolling_restarts() {
     bed.until_printed(1, "roll status", "certificate");
     [2, 3, 4].iter().for_each(|n| bed.terminate(*n));
     [2, 3, 4].iter().for_each(|n| assert!(bed.ended(*n, STOP).success()));
+    assert_nothing_left(&bed);
+}
+
+#[test]
+fn a_broker_with_tls_to_zookeeper_stops_cleanly_without_a_quorum() {
+    budget::take(4, 50);
+    let mut bed = Bed::new("127.0.199", 3, JAVA_11, "");
+    let dir = bed.config().with_file_name("conf.d");
+    fs::create_dir(&dir).expect("a directory");
+    let stores = STORES.replace(".78.4", ".78.1").replace(".78.", ".199.");
+    let made = Command::new("sh").args(["-c", &stores]).current_dir(&dir).output().expect("openssl");
+    assert!(made.status.success(), "{made:?}");
+    let mut text = fs::read_to_string(bed.config()).expect("the configuration");
+    for n in [1, 2] {
+        text = text.replace(&format!("id = {n}\n"), &format!("id = {n}\nroles = ['zookeeper']\n"));
+    }
+    fs::write(bed.config(), text).expect("the configuration");
+    for (text, step) in steps().into_iter().zip(1..) {
+        let text = text.replace("/etc/kafka/tls", &dir.display().to_string()).replace("127.0.0.1", "127.0.199.1{id}");
+        fs::write(dir.join(format!("{step}.toml")), text).expect("a drop-in");
+    }
+    [1, 2, 3].iter().for_each(|n| bed.start(*n));
+    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+    [1, 2].iter().for_each(|n| bed.terminate(*n));
+    [1, 2].iter().for_each(|n| assert!(bed.ended(*n, STOP).success()));
+    stop_all_cleanly(&mut bed, &[3]);
+    assert!(bed.log_text(3).contains("ZooKeeperClientExpiredException"), "{}", bed.story(3));
     assert_nothing_left(&bed);
 }
