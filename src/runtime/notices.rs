@@ -13,8 +13,9 @@ use tokio_rustls::TlsAcceptor;
 use crate::client::zookeeper::fence;
 use crate::cluster::watch::certificates::zookeeper_identity;
 use crate::cluster::watch::controllers;
-use crate::config::Config;
+use crate::logs::entries::Journal;
 use crate::model::{Priority, Role};
+use crate::plan::Plan;
 use crate::security::tls;
 use crate::supervisor::Action;
 
@@ -60,35 +61,37 @@ impl Probes {
 
     /// Responds to the broker with this pid in place of this node's stopped ZooKeeper, until this process exits.
     pub fn answer_as_zookeeper(&self, broker: i32) {
-        let (address, journal) = (self.address(Role::ZooKeeper), self.journal.clone());
-        let warn = move |failure: String| {
-            let text = format!("the broker may not finish its shutdown: ZooKeeper is down, and {failure}");
-            journal.say(Priority::Warning, text);
-        };
         if let Some(port) = self.plan.config.zookeeper_tls_port() {
-            let (plan, warn) = (self.plan.clone(), warn.clone());
-            tokio::spawn(async move { warn(answer_with_tls(&plan.config, port, broker).await) });
+            tokio::spawn(answer_with_tls(self.plan.clone(), port, broker, self.journal.clone()));
         }
         // The broker may have started before TLS was configured.
-        tokio::spawn(async move { warn(answer(&address, None, broker).await) });
+        tokio::spawn(answer(self.address(Role::ZooKeeper), None, broker, self.journal.clone()));
     }
 }
 
-/// Tells the broker that its session has expired. Returns only with the reason why that is impossible.
-async fn answer(address: &str, tls: Option<TlsAcceptor>, broker: i32) -> String {
-    let error = fence::report_expired_session(address, tls, broker).await;
-    format!(
+/// Tells the broker that its session has expired. Returns only if that is impossible, after a warning.
+async fn answer(address: String, tls: Option<TlsAcceptor>, broker: i32, journal: Journal) {
+    let error = fence::report_expired_session(&address, tls, broker).await;
+    let failure = format!(
         "kafka-node cannot listen on {address} to tell the broker that its session has expired: {error}; check that port with ss -ltnp"
-    )
+    );
+    warn_of_hanging_stop(&journal, &failure);
 }
 
 /// The same on the secure client port, with the certificate that is now in the stopped server's key store.
-async fn answer_with_tls(config: &Config, port: u16, broker: i32) -> String {
-    let address = format!("{}:{port}", config.this_node().address);
-    match zookeeper_identity(config).await.and_then(|identity| tls::server(&identity)) {
-        Ok(server) => answer(&address, Some(Arc::new(server).into()), broker).await,
+async fn answer_with_tls(plan: Arc<Plan>, port: u16, broker: i32, journal: Journal) {
+    let address = format!("{}:{port}", plan.config.this_node().address);
+    match zookeeper_identity(&plan.config).await.and_then(|identity| tls::server(&identity)) {
+        Ok(server) => answer(address, Some(Arc::new(server).into()), broker, journal).await,
         Err(error) => {
-            format!("kafka-node cannot use ZooKeeper's key to tell the broker that its session has expired: {error}")
+            let failure = format!(
+                "kafka-node cannot use ZooKeeper's key to tell the broker that its session has expired: {error}"
+            );
+            warn_of_hanging_stop(&journal, &failure);
         }
     }
+}
+
+fn warn_of_hanging_stop(journal: &Journal, failure: &str) {
+    journal.say(Priority::Warning, format!("the broker may not finish its shutdown: ZooKeeper is down, and {failure}"));
 }
