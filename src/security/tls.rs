@@ -150,7 +150,7 @@ fn certified(identity: &Identity) -> Result<CertifiedKey, AccessError> {
         (Some(key), _) => key,
         // ring compares the point with the private key.
         (None, Some(completed)) => load(completed).ok_or_else(|| invalid(OTHER_KEY))?,
-        (None, None) => return Err(unsupported(&format!("{} as its client key", chain::key_name(&leaf)))),
+        (None, None) => return Err(unsupported(&format!("{} as its own key", chain::key_name(&leaf)))),
     };
     match key.public_key().is_some_and(|key| !key.as_ref().ends_with(public)) {
         true => Err(invalid(OTHER_KEY)),

@@ -171,7 +171,7 @@ fn password(session: SessionId) -> [u8; 16] {
     password
 }
 
-/// Reports to the process `prober`, in the place of the ZooKeeper server at `address` (`host:port`), that its session
+/// Reports to the process `broker`, in the place of the ZooKeeper server at `address` (`host:port`), that its session
 /// has expired; with `tls` on its secure client port. Returns only if it cannot listen there.
 ///
 /// The broker then opens a new session, reads znodes, and tries to become the controller. So every read gets the reply
