@@ -28,7 +28,7 @@ fn lose_metadata(bed: &mut Bed) {
     bed.nodes().for_each(|n| remove_metadata(bed, n));
     bed.nodes().for_each(|n| bed.start(n));
     for n in bed.nodes() {
-        let roles = bed.load(n).expect("valid").nodes[n - 1].roles;
+        let roles = bed.load(n).expect("valid").this_node().roles;
         let is_member = roles.zookeeper || roles.controller;
         bed.until_printed(n, "why", if is_member { "finding: " } else { "quorum: no response from kafkanode1" });
     }
