@@ -15,6 +15,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
 use nix::fcntl::{Flock, FlockArg};
 
+use crate::bench::stock::{BROKER, ZOOKEEPER};
 use crate::cluster::Status;
 use crate::files;
 use crate::package::Family;
@@ -391,15 +392,9 @@ impl Node<'_> {
         })
     }
 
-    /// Process id and start time of each JVM, one in a line. The JVM that writes an archive of classes is no service.
-    /// Nor is one without a command line: it is exiting, and may have been such a JVM.
+    /// Process id and start time of the JVM of each service, one in a line.
     pub fn jvms(&self) -> Result<String> {
-        self.shell(
-            r"for p in $(pgrep -u kafka -x java); do case $(cat /proc/$p/cmdline 2>/dev/null | tr '\0' ' ') in
-                '' | *-Xshare:dump*) ;;
-                *) echo $p $(cut -d' ' -f22 /proc/$p/stat) ;;
-            esac; done",
-        )
+        self.shell(&list_services("$(pgrep -u kafka -x java)"))
     }
 
     /// The same, if all services are running: two JVMs, or one on a combined node.
@@ -513,9 +508,33 @@ impl Node<'_> {
     }
 }
 
+/// A script that prints the id and start time of those processes that are services. kafka-node also runs Java for
+/// other work: without their main class, or in a rehearsal, which reads its properties from `/dev/stdin`.
+fn list_services(pids: &str) -> String {
+    format!(
+        r"for p in {pids}; do case $(cat /proc/$p/cmdline 2>/dev/null | tr '\0' '|') in
+            *\|/dev/stdin\|*) ;;
+            *\|{BROKER}\|* | *\|{ZOOKEEPER}\|*) echo $p $(cut -d' ' -f22 /proc/$p/stat) ;;
+        esac; done"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_jvm_that_does_other_work_is_no_service() -> Result<()> {
+        // The shell examines itself, so its arguments stand for those of a JVM.
+        let listed = |args: &[&str]| process::output(Command::new("sh").args(["-c", &list_services("$$")]).args(args));
+        for class in [BROKER, ZOOKEEPER] {
+            assert_eq!(listed(&["-Xmx1g", class, "properties"])?.split_whitespace().count(), 2, "{class}");
+        }
+        for other in [&["-Xshare:dump"][..], &["-Xshare:on", "-version"], &[BROKER, "/dev/stdin"]] {
+            assert_eq!(listed(other)?, "", "{other:?}");
+        }
+        Ok(())
+    }
 
     #[test]
     fn settings_are_read_as_they_were_written() {
