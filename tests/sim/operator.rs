@@ -173,6 +173,7 @@ impl World {
         }
         match self.store.roll.as_ref().map(|roll| &roll.state) {
             Some(RollState::Paused { .. }) => self.operate(Operation::ResumeRoll),
+            Some(RollState::Stopped { .. }) if self.has_given_up_settings() => {}
             Some(RollState::Stopped { .. }) if self.rng.chance(30) => self.operate(Operation::ResumeRoll),
             _ => {}
         }

@@ -19,6 +19,8 @@ use crate::{from_environment, scaled, slot};
 
 /// The model's JVM crashes this long after it serves, and only if its probation lasts a minute more.
 const CRASHES_AFTER: Time = 10 * SEC;
+/// For this long after the last fault, operators resume a rolling restart that has failed because of its settings.
+const TRIED_FOR: Time = 30 * MIN;
 
 /// What bad settings do in a schedule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,6 +104,13 @@ impl World {
                 former.into_iter().chain(outdated).for_each(|event| alive.supervisor.handle_event(now, event));
             }
         }
+    }
+
+    /// Whether the operators have stopped trying settings from which a JVM has gone back. Each resumed rolling restart
+    /// tries them again, so a node that needs minutes to go back would otherwise become healthy only by chance.
+    pub fn has_given_up_settings(&self) -> bool {
+        let is_back = self.nodes.iter().flat_map(|node| &node.settings).any(|settings| settings.is_back);
+        is_back && self.now > self.schedule.heal_at + TRIED_FOR
     }
 
     /// Lets the JVMs crash whose settings fail only after the start.
@@ -209,6 +218,14 @@ fn schedules_with_edits() {
 #[test]
 fn schedules_with_starts_that_hang() {
     run_schedules(Failure::Hangs, 250);
+}
+
+/// In these schedules both JVMs of a node hang, and the operators resume before the second one has gone back.
+#[test]
+fn a_node_recovers_when_the_operators_stop_trying_settings_that_hang() {
+    for seed in [105, 135, 214].map(|number| FIRST_MAINTENANCE_SEED + number) {
+        assert_eq!(run(seed, Failure::Hangs, None, Trace::Off).err(), None, "seed {seed}");
+    }
 }
 
 #[test]
