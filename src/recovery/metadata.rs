@@ -20,6 +20,7 @@ use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, QuorumAnswer};
 
 use super::copies::BatchHeader;
+use super::image::Image;
 use super::metadata_copy::{Afterlife, MetadataCopy};
 use super::segments;
 use super::start::ClusterView;
@@ -170,6 +171,17 @@ impl Quorum {
 
     async fn fetch(&mut self, offset: i64) -> Result<Fetched, ClusterView> {
         self.log.fetch(offset, self.deadline.left()).await.map_err(unreadable)
+    }
+}
+
+/// What the quorum has committed by now. A broker's copy may lack any part of that.
+pub(crate) async fn committed(config: &Config, deadline: Deadline) -> Result<Image, String> {
+    let reading =
+        async { Quorum::find(config, deadline).await?.read(None, config.this_node().broker, deadline.left()).await };
+    match reading.await {
+        Ok((copy, _)) => Ok(copy.image),
+        Err(ClusterView::Unreadable { error, .. }) => Err(error),
+        Err(_) => Err("no controller is active".to_owned()),
     }
 }
 

@@ -1,15 +1,17 @@
 //! Finds the topics whose retention `kafka-node recover` has put on hold (`retention`), and ends that.
 //!
-//! Effects: asks a broker; changes the settings of topics.
+//! Effects: asks a broker and the active controller; changes the settings of topics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::checks::{Finding, Weight};
-use crate::client::kafka::bootstrap::connect_to_any;
+use crate::client::kafka::bootstrap::{connect_to_any, connect_to_freshest};
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::settings::{Alteration, Resource, Settings};
 use crate::config::Config;
-use crate::machine::deadline::Deadline;
+use crate::machine::deadline::{Deadline, poll};
+use crate::recovery::metadata;
 
 use super::retention::{self, KEYS};
 
@@ -17,11 +19,14 @@ use super::retention::{self, KEYS};
 const BATCH: usize = 500;
 /// A finding names so many topics.
 const NAMED: usize = 20;
+/// The controllers elect a leader within this time.
+const ELECTION_LIMIT: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// The limits of each topic that has one on hold.
 pub(crate) type HeldTopics = BTreeMap<String, Settings>;
 
-/// What a broker has told.
+/// What the cluster has told.
 pub(crate) struct Reading {
     pub broker: BrokerClient,
     pub held: HeldTopics,
@@ -29,6 +34,7 @@ pub(crate) struct Reading {
     pub gap: Option<String>,
 }
 
+/// Asks a broker. With KRaft, it may still show a hold that an operator has ended.
 pub(crate) async fn read(config: &Config, deadline: Deadline) -> Result<Reading, String> {
     let mut broker = connect_to_any(config, deadline, |_| true).await?;
     let cluster = broker.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
@@ -40,7 +46,7 @@ pub(crate) async fn read(config: &Config, deadline: Deadline) -> Result<Reading,
         };
         for (topic, answer) in answers {
             match answer {
-                Ok(limits) if limits.values().any(|it| retention::held(it).is_some()) => {
+                Ok(limits) if has_hold(&limits) => {
                     reading.held.insert(topic, limits);
                 }
                 Ok(_) => {}
@@ -49,6 +55,27 @@ pub(crate) async fn read(config: &Config, deadline: Deadline) -> Result<Reading,
         }
     }
     Ok(reading)
+}
+
+/// As [`read`], for a change of the limits: with KRaft they come from the active controller.
+pub(crate) async fn read_current(config: &Config, deadline: Deadline) -> Result<Reading, String> {
+    // Such a broker reads a topic's settings from ZooKeeper for each request.
+    if !config.uses_controllers() {
+        return read(config, deadline).await;
+    }
+    let broker = connect_to_freshest(config, deadline).await?;
+    let ask = async || metadata::committed(config, deadline).await;
+    let image = poll(Deadline::after(ELECTION_LIMIT), PAUSE, ask).await.map_err(|error| {
+        format!("cannot read the current limits from the controllers ({error}); kafka-configs.sh can set them too")
+    })?;
+    let mut held = image.into_topic_settings();
+    held.values_mut().for_each(|settings| settings.retain(|key, _| KEYS.contains(&key.as_str())));
+    held.retain(|_, limits| has_hold(limits));
+    Ok(Reading { broker, held, gap: None })
+}
+
+fn has_hold(limits: &Settings) -> bool {
+    limits.values().any(|it| retention::held(it).is_some())
 }
 
 /// Gives each of these topics the limits of the backup.

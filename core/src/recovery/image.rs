@@ -115,6 +115,11 @@ impl Image {
         found
     }
 
+    /// The settings that each topic has of its own.
+    pub fn into_topic_settings(self) -> BTreeMap<String, Settings> {
+        self.topic_settings
+    }
+
     pub fn is_unfenced(&self, broker: BrokerId) -> bool {
         self.unfenced.contains(&broker)
     }

@@ -16,7 +16,7 @@ use super::RecoverArgs;
 const LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn restore(config: &Config, args: &RecoverArgs) -> Exit {
-    let mut shown = match held::read(config, Deadline::after(LIMIT)).await {
+    let mut shown = match held::read_current(config, Deadline::after(LIMIT)).await {
         Ok(Reading { held, gap: None, .. }) => held,
         Ok(Reading { gap: Some(error), .. }) | Err(error) => return fail(Exit::Unavailable, &error),
     };
@@ -52,7 +52,7 @@ pub(super) async fn restore(config: &Config, args: &RecoverArgs) -> Exit {
 
 /// An operator may have set a limit while the question was open.
 async fn set(config: &Config, shown: &HeldTopics) -> Result<(), String> {
-    let Reading { mut broker, held: mut topics, .. } = held::read(config, Deadline::after(LIMIT)).await?;
+    let Reading { mut broker, held: mut topics, .. } = held::read_current(config, Deadline::after(LIMIT)).await?;
     topics.retain(|topic, settings| shown.get(topic) == Some(settings));
     held::restore(&mut broker, &topics, Deadline::after(LIMIT)).await
 }

@@ -1,6 +1,7 @@
 //! `kafka-node recover` after most of the quorum is lost, with transactions and a consumer group from before.
 
 mod rebuild;
+mod retention;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
