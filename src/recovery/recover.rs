@@ -282,7 +282,7 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The present leader of each partition of `cases`.
+    /// The present leader of each partition that has one.
     pub(crate) async fn leaders(&mut self) -> Result<BTreeMap<PartitionId, BrokerId>, String> {
         let metadata = self.metadata(None).await?;
         let mut leaders = BTreeMap::new();

@@ -114,8 +114,10 @@ pub(crate) async fn all_brokers(config: &Config, lost: &[NodeName], show: impl F
     };
     poll(Deadline::after(BROKERS_LIMIT), PAUSE * 4, all_run).await?;
     let all_are_led = async || {
-        let cases = Cluster::connect(config).await?.cases(&BTreeSet::new()).await?;
-        if cases.is_empty() { Ok(()) } else { Err(String::new()) }
+        let mut cluster = Cluster::connect(config).await?;
+        // With ZooKeeper, a new controller first sends the brokers without any partition (`onControllerFailover`).
+        let has_elected = !cluster.leaders().await?.is_empty();
+        if has_elected && cluster.cases(&BTreeSet::new()).await?.is_empty() { Ok(()) } else { Err(String::new()) }
     };
     // The command goes on to those that Kafka does not elect.
     let _ = poll(Deadline::after(USUAL_START), PAUSE * 4, all_are_led).await;
