@@ -3,7 +3,6 @@
 //! Effects: asks a broker and the active controller; changes the settings of topics.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use crate::checks::{Finding, Weight};
 use crate::client::kafka::bootstrap::{connect_to_any, connect_to_freshest};
@@ -14,14 +13,12 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::recovery::metadata;
 
 use super::retention::{self, KEYS};
+use super::survey::{ELECTION_LIMIT, PAUSE};
 
 /// Topics in one request.
 const BATCH: usize = 500;
 /// A finding names so many topics.
 const NAMED: usize = 20;
-/// The controllers elect a leader within this time.
-const ELECTION_LIMIT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// The limits of each topic that has one on hold.
 pub(crate) type HeldTopics = BTreeMap<String, Settings>;

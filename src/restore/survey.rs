@@ -10,16 +10,21 @@ use tokio::time::timeout;
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::{self, NoConnection};
 use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::srvr;
 use crate::cluster::preconditions::empty_member::other_voters;
 use crate::config::{ClusterKind, Config, Node};
+use crate::machine::deadline::{Deadline, poll};
 use crate::model::{NodeName, QuorumAnswer, Role, Voter};
 use crate::recovery::peers;
 
 use super::quorum::NodeFacts;
 
 const LIMIT: Duration = Duration::from_secs(2);
+/// Members that are a majority elect a leader within this time.
+pub(super) const ELECTION_LIMIT: Duration = Duration::from_secs(15);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether kafka-node runs the one quorum that has the metadata.
 pub(crate) fn has_own_quorum(config: &Config) -> bool {
@@ -33,6 +38,18 @@ pub(crate) fn has_own_quorum(config: &Config) -> bool {
 /// Whether any member is in a quorum.
 pub(crate) async fn has_quorum(config: &Config) -> bool {
     answers(config).await.iter().any(|answer| matches!(answer, QuorumAnswer::Serving(_)))
+}
+
+/// Whether there is a quorum after the time of an election, or earlier.
+pub(crate) async fn gets_quorum(config: &Config) -> bool {
+    let look = async || if has_quorum(config).await { Ok(()) } else { Err(()) };
+    poll(Deadline::after(ELECTION_LIMIT), PAUSE, look).await.is_ok()
+}
+
+/// Gives the brokers time to find a new leader. If none does, the next step that needs one says so.
+pub(crate) async fn await_current_broker(config: &Config) {
+    let deadline = Deadline::after(ELECTION_LIMIT);
+    let _ = poll(deadline, PAUSE, async || connect(config, deadline).await).await;
 }
 
 /// Whether a member denies kafka-node access, so there may be a quorum all the same.

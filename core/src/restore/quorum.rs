@@ -192,6 +192,11 @@ pub fn decide(request: Request, this: &NodeFacts, nodes: &[NodeFacts]) -> Result
     Ok(Verdict::Begin(Beginning { seed, is_dynamic, awaits }))
 }
 
+/// Whether a refusal may only be due to a change of the leader, during which no member is in a quorum.
+pub fn may_be_electing(nodes: &[NodeFacts]) -> bool {
+    nodes.iter().any(|node| node.member == Voter::Running)
+}
+
 /// A broker keeps leading its partitions without a quorum, so its disks would not stay as they were read.
 fn require_disks(left: &[&NodeFacts]) -> Result<(), Refusal> {
     let running = names_of(left, |node| node.runs_broker);

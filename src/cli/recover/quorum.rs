@@ -15,7 +15,7 @@ use crate::recovery::copies::LogEnd;
 use crate::restore::bring_up::{self, Setback};
 use crate::restore::draft::{self, Draft};
 use crate::restore::installation::{ORDER_VERSION, Order};
-use crate::restore::quorum::{Beginning, Refusal, Verdict};
+use crate::restore::quorum::{Beginning, Refusal, Verdict, may_be_electing};
 use crate::restore::situation::Situation;
 use crate::restore::survey::{self, Lack};
 use crate::restore::{copy, order, seed};
@@ -41,19 +41,16 @@ pub(super) async fn bring_back(
         return Ok(false);
     }
     if survey::has_quorum(config).await {
-        if !args.from.is_empty() {
-            let text = "there is a quorum, so --from is not used. If its metadata is older or wrong, stop kafka-node on \
-                        all nodes first";
-            print_remark(Priority::Warning, text);
-        }
-        // An interrupted command continues here, perhaps while the broker still starts.
-        let has_shrunk = matches!(survey::lack(&config.with_members(None)).await, Some(Lack::Missing(_)));
-        return if has_shrunk && !args.dry_run { await_brokers(config, args, None, fields).await } else { Ok(false) };
+        return with_quorum(config, args, fields).await;
     }
     // The supervisor may be in the middle of an earlier order, so the disks would mislead.
     let beginning = match order::read(config) {
         Some(_) => None,
         None => match plan_and_order(config, args, lost, fields).await? {
+            Next::Elected => {
+                survey::await_current_broker(config).await;
+                return with_quorum(config, args, fields).await;
+            }
             Next::Partitions => return Ok(false),
             Next::Start => None,
             Next::Restart(beginning) => Some(beginning),
@@ -79,8 +76,22 @@ pub(super) async fn bring_back(
     await_brokers(config, args, were_all_stopped.then_some(lost), fields).await
 }
 
+/// The end of [`bring_back`] if there is a quorum already.
+async fn with_quorum(config: &Config, args: &RecoverArgs, fields: &mut Value) -> Result<bool, Exit> {
+    if !args.from.is_empty() {
+        let text = "there is a quorum, so --from is not used. If its metadata is older or wrong, stop kafka-node on \
+                    all nodes first";
+        print_remark(Priority::Warning, text);
+    }
+    // An interrupted command continues here, perhaps while the broker still starts.
+    let has_shrunk = matches!(survey::lack(&config.with_members(None)).await, Some(Lack::Missing(_)));
+    if has_shrunk && !args.dry_run { await_brokers(config, args, None, fields).await } else { Ok(false) }
+}
+
 enum Next {
-    /// There is a quorum, or may be.
+    /// The members have elected a leader since the first look.
+    Elected,
+    /// There may be a quorum that kafka-node cannot see.
     Partitions,
     /// This node's member starts as it is.
     Start,
@@ -96,12 +107,18 @@ async fn plan_and_order(
 ) -> Result<Next, Exit> {
     let situation = Situation::look(config, &args.from, lost).await.map_err(|why| refuse(&why, fields))?;
     let beginning = match &situation.verdict {
-        Ok(Verdict::Works) => return Ok(Next::Partitions),
+        Ok(Verdict::Works) => return Ok(Next::Elected),
         Ok(Verdict::Start) => return Ok(Next::Start),
         // An election needs only the brokers.
         Err(Refusal::MajorityLeft(_)) if survey::is_hidden(config).await => return Ok(Next::Partitions),
         Ok(Verdict::Begin(beginning)) => beginning,
         Err(refusal) => {
+            if may_be_electing(&situation.nodes) {
+                show(args, "another quorum member runs, but no leader responds; waiting for an election");
+                if survey::gets_quorum(config).await {
+                    return Ok(Next::Elected);
+                }
+            }
             let exit = if matches!(refusal, Refusal::MajorityLeft(_)) { Exit::Unavailable } else { Exit::No };
             let why = advice::explained(config, args, &situation, refusal);
             return Err(give_up(exit, &format!("{UNCHANGED}: {why}"), fields));

@@ -1,5 +1,6 @@
 //! `kafka-node recover` after most of the quorum is lost, with transactions and a consumer group from before.
 
+mod elections;
 mod rebuild;
 mod retention;
 
