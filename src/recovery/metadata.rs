@@ -12,9 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::records::RecordBatchDecoder;
 
+use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::broker::{KafkaError, KafkaErrorKind};
 use crate::client::kafka::metadata_log::{Fetched, MetadataLog};
-use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome, QuorumSeen};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, QuorumAnswer};
@@ -76,6 +77,7 @@ pub(crate) fn values(mut batch: Bytes) -> Result<Vec<Bytes>, String> {
 /// The metadata log of the quorum. Each error is what the start must assume instead.
 pub(super) struct Quorum {
     log: MetadataLog,
+    seen: QuorumSeen,
     deadline: Deadline,
 }
 
@@ -115,8 +117,29 @@ impl Quorum {
         let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
         Ok(Quorum {
             log: MetadataLog { client: controller.client(), cluster_id, epoch: seen.epoch, snapshot: None },
+            seen,
             deadline,
         })
+    }
+
+    /// Fails unless a majority of the voters is still in the leader's epoch, so that it has no successor yet. A leader that
+    /// is cut off from them does not learn of one, and before Kafka 3.7 it never resigns.
+    async fn confirm(&self, config: &Config) -> Result<(), ClusterView> {
+        let QuorumSeen { leader, epoch, voters, .. } = &self.seen;
+        let mut followers = Controller::all(config);
+        followers.retain(|it| it.id != *leader && voters.iter().any(|voter| voter.id == it.id));
+        let requests = followers.iter().map(|follower| {
+            let cluster_id = self.log.cluster_id.clone();
+            let mut log = MetadataLog { client: follower.client(), cluster_id, epoch: *epoch, snapshot: None };
+            async move { log.is_in_epoch(LEADER_LIMIT * 3).await }
+        });
+        let agreeing = in_parallel(requests).await.iter().filter(|reply| matches!(reply, Some(Ok(true)))).count();
+        // A leader that removes itself from a dynamic quorum has no vote.
+        let own_vote = usize::from(voters.iter().any(|voter| voter.id == *leader));
+        match (agreeing + own_vote) * 2 > voters.len() {
+            true => Ok(()),
+            false => Err(invalid("no majority of the controllers confirms the active one".to_owned())),
+        }
     }
 
     pub(super) async fn has(&mut self, header: BatchHeader) -> Result<Presence, ClusterView> {
@@ -176,8 +199,11 @@ impl Quorum {
 
 /// What the quorum has committed by now. A broker's copy may lack any part of that.
 pub(crate) async fn committed(config: &Config, deadline: Deadline) -> Result<Image, String> {
-    let reading =
-        async { Quorum::find(config, deadline).await?.read(None, config.this_node().broker, deadline.left()).await };
+    let reading = async {
+        let mut quorum = Quorum::find(config, deadline).await?;
+        quorum.confirm(config).await?;
+        quorum.read(None, config.this_node().broker, deadline.left()).await
+    };
     match reading.await {
         Ok((copy, _)) => Ok(copy.image),
         Err(ClusterView::Unreadable { error, .. }) => Err(error),

@@ -59,6 +59,11 @@ impl MetadataLog {
         Ok(Fetched::Batches { bytes: result.records.unwrap_or_default(), committed: result.high_watermark })
     }
 
+    /// Whether the controller, which need not lead, is in this epoch.
+    pub(crate) async fn is_in_epoch(&mut self, limit: Duration) -> Result<bool, KafkaError> {
+        Ok(self.request(0, limit).await?.current_leader.leader_epoch == self.epoch)
+    }
+
     /// Ends the controller's epoch if it takes `former` for the leader, which has lost its log.
     ///
     /// From Kafka 4.0 on, a voter without a majority keeps its epoch and that leader. It tells the empty controller that

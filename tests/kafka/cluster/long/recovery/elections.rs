@@ -48,4 +48,17 @@ mod variants {
         run(&bed, 1, &format!("recover --lost kafkanode{follower} --yes"), true, "nothing to do");
         bed.cut_power(None);
     }
+
+    #[test]
+    fn no_limit_is_read_from_a_leader_that_the_others_may_have_replaced() {
+        const RESTORE: &str = "recover --restore-retention --yes";
+        budget::take(4, 70);
+        let (mut bed, leader) = start("127.0.168");
+        let followers = Vec::from_iter(bed.nodes().filter(|n| *n != leader));
+        freeze(&bed, followers[0]);
+        run(&bed, 1, RESTORE, true, "nothing to do");
+        freeze(&bed, followers[1]);
+        run(&bed, 1, RESTORE, false, "no majority of the controllers confirms the active one");
+        bed.cut_power(None);
+    }
 }
