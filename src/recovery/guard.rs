@@ -211,6 +211,7 @@ fn survey(config: &Config, site: &Site, asks_cluster: bool, known: Known, inquir
     let (directories, state_dir) = (site.directories.clone(), config.paths.state_dir.clone());
     let look = spawn(move || Inventory::read(&directories, &state_dir).ok().map(|inventory| inventory.suspicion));
     Survey {
+        is_leader_deserted: false,
         disks: look.wait(Deadline::after(DISK_LIMIT)).flatten().unwrap_or_default(),
         cluster: if asks_cluster { ClusterView::Unreadable { error, is_denied: false } } else { ClusterView::NoQuorum },
         holdings: Holdings::default(),
@@ -236,6 +237,7 @@ fn verdict(
         is_only_broker: config.nodes_with(Role::Kafka).count() == 1,
         disks: if is_proven { Suspicion::Proven } else { survey.disks },
         cluster: survey.cluster,
+        is_leader_deserted: survey.is_leader_deserted,
         unreadable_for,
         held_for,
         was_ahead: has_raised_alarm || has_seen_older,

@@ -122,6 +122,10 @@ impl Quorum {
         })
     }
 
+    pub(super) fn is_deserted(&self) -> bool {
+        self.seen.is_deserted()
+    }
+
     /// Fails unless a majority of the voters is still in the leader's epoch, so that it has no successor yet. A leader that
     /// is cut off from them does not learn of one, and before Kafka 3.7 it never resigns.
     async fn confirm(&self, config: &Config) -> Result<(), ClusterView> {

@@ -101,6 +101,8 @@ pub struct Site {
 pub struct Survey {
     pub(super) disks: Suspicion,
     pub(super) cluster: ClusterView,
+    #[serde(default)]
+    pub(super) is_leader_deserted: bool,
     pub(super) holdings: Holdings,
     pub(super) known: Known,
     /// The acknowledged records that the broker will truncate.
@@ -160,6 +162,8 @@ pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Repo
 
 /// What this node's disks have.
 struct NodeData {
+    /// The controller that told this node its partitions has no majority.
+    is_leader_deserted: bool,
     inventory: Inventory,
     /// A copy that cannot be read counts as none: Kafka reports that itself.
     copy: Option<MetadataCopy>,
@@ -171,7 +175,13 @@ impl NodeData {
     fn read(config: &Config, site: &Site) -> Result<NodeData, String> {
         let inventory = Inventory::read(&site.directories, &config.paths.state_dir).map_err(|it| it.to_string())?;
         let copy = site.metadata.as_ref().and_then(|path| metadata::read_copy(path).ok()?);
-        let mut node = NodeData { inventory, copy, holdings: Holdings::default(), known: Known::default() };
+        let mut node = NodeData {
+            inventory,
+            copy,
+            holdings: Holdings::default(),
+            known: Known::default(),
+            is_leader_deserted: false,
+        };
         let has_controller = config.this_node().roles.controller;
         let controller = has_controller.then(|| segments::log_end(&preflight::controller_log(config)).ok()).flatten();
         node.holdings = Holdings {
@@ -231,7 +241,14 @@ async fn survey(config: &Config, site: &Site, mut node: NodeData, asks_cluster: 
         }
         Err(view) => view,
     };
-    Survey { disks: node.inventory.suspicion, cluster, holdings: node.holdings, known: node.known, tails }
+    Survey {
+        disks: node.inventory.suspicion,
+        cluster,
+        is_leader_deserted: node.is_leader_deserted,
+        holdings: node.holdings,
+        known: node.known,
+        tails,
+    }
 }
 
 /// The partitions with a replica on this broker, as the quorum has them. The error is what the start must assume instead.
@@ -258,6 +275,7 @@ async fn from_controllers(
     deadline: Deadline,
 ) -> Result<Vec<PartitionState>, ClusterView> {
     let mut quorum = Quorum::find(config, deadline).await?;
+    node.is_leader_deserted = quorum.is_deserted();
     if let Some(change) = node.last_committed_change(config, site)
         && quorum.has(change).await? == Presence::Lacks
     {

@@ -69,6 +69,18 @@ impl QuorumSeen {
         self.is_fresh_voter(id) || has_fresh(&self.observers, id)
     }
 
+    /// The other voters that do not fetch from the leader.
+    pub fn absent_voters(&self) -> Vec<i32> {
+        let is_absent = |voter: &&ReplicaSeen| voter.fetched_ago.is_none_or(|ago| ago > CAUGHT_UP_WITHIN);
+        self.voters.iter().filter(is_absent).map(|voter| voter.id).filter(|id| *id != self.leader).collect()
+    }
+
+    /// Whether no majority follows the leader. It can commit nothing and may have a successor, but before Kafka 3.7 it
+    /// never resigns.
+    pub fn is_deserted(&self) -> bool {
+        self.absent_voters().len() * 2 >= self.voters.len()
+    }
+
     /// Whether this controller copies the metadata, but has no vote.
     pub fn only_observes(&self, id: i32) -> bool {
         has_fresh(&self.observers, id) && !self.is_fresh_voter(id)

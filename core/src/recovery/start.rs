@@ -71,6 +71,8 @@ pub struct StartFacts {
     pub is_only_broker: bool,
     pub disks: Suspicion,
     pub cluster: ClusterView,
+    /// `cluster` is from a leader without a majority. For its successor, the broker may be the last replica in sync.
+    pub is_leader_deserted: bool,
     /// How long `cluster` has been unreadable.
     pub unreadable_for: Duration,
     /// How long the broker has been held back because it could lead a replica that it lacks.
@@ -140,7 +142,10 @@ pub fn decide(facts: &StartFacts) -> Start {
         // Its controller would truncate the copy too, so not even that may run.
         ClusterView::Older => return Start::Wait(Danger::OlderMetadata),
         ClusterView::NoQuorum if !facts.is_combined => return Start::AfterQuorum,
-        ClusterView::Read(lost) => return with_lost_replicas(facts, lost),
+        ClusterView::Read(lost) => match with_lost_replicas(facts, lost) {
+            Start::Go(_) if is_suspect && facts.is_leader_deserted && !facts.is_overridden => Danger::NoQuorum,
+            start => return start,
+        },
         _ if facts.was_ahead => return Start::Wait(Danger::OlderMetadata),
         _ if !is_suspect => return Start::Go(Aftermath::default()),
         ClusterView::NoQuorum | ClusterView::Leaderless => Danger::NoQuorum,
@@ -255,6 +260,7 @@ mod tests {
             is_only_broker: false,
             disks,
             cluster,
+            is_leader_deserted: false,
             unreadable_for: Duration::ZERO,
             held_for: Duration::ZERO,
             was_ahead: false,
@@ -276,6 +282,17 @@ mod tests {
 
     fn aftermath(start: Start) -> Aftermath {
         if let Start::Go(aftermath) = start { aftermath } else { panic!("{start:?}") }
+    }
+
+    #[test]
+    fn a_leader_without_a_majority_clears_no_suspect_disk() {
+        let told = |disks| StartFacts { is_leader_deserted: true, ..facts(disks, ClusterView::Read(Vec::new())) };
+        let go = Start::Go(Aftermath::default());
+        assert_eq!(decide(&told(Suspicion::Blank)), Start::Wait(Danger::NoQuorum));
+        assert_eq!(decide(&told(Suspicion::None)), go);
+        assert_eq!(decide(&StartFacts { is_overridden: true, ..told(Suspicion::Blank) }), go);
+        let voter = StartFacts { is_combined: true, was_ahead: true, ..told(Suspicion::Proven) };
+        assert_eq!(decide(&voter), Start::OnlyVote(Danger::NoQuorum));
     }
 
     #[test]

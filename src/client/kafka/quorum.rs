@@ -453,7 +453,7 @@ mod tests {
 
     fn leader_of(id: i32, epoch: i32, high_watermark: i64, caught_up: &[(i32, u64)]) -> (i32, ControllerOutcome) {
         let voter = |(id, ago): &(i32, u64)| ReplicaSeen {
-            fetched_ago: None,
+            fetched_ago: Some(Duration::from_secs(*ago)),
             id: *id,
             directory: None,
             end_offset: 9,
@@ -474,6 +474,15 @@ mod tests {
         assert_eq!(answers(&nothing_committed), [NotServing, NotServing, Refused]);
         let one_is_deposed = [leader_of(1001, 3, 17, &[(1002, 0)]), leader_of(1002, 4, 17, &[(1001, 0)])];
         assert_eq!(answers(&one_is_deposed), [NotServing, Serving(QuorumRole::Leader)]);
+    }
+
+    #[test]
+    fn a_leader_is_deserted_unless_it_is_a_majority_with_the_voters_that_fetch() {
+        let is_deserted = |voters| active(&[leader_of(1, 1, 9, voters)]).expect("a leader").is_deserted();
+        assert!(!is_deserted(&[(1, 9)]));
+        assert!(!is_deserted(&[(1, 0), (2, 4), (3, 9)]));
+        assert!(is_deserted(&[(1, 0), (2, 5), (3, 9)]));
+        assert!(is_deserted(&[(1, 0), (2, 5)]));
     }
 
     #[test]

@@ -177,6 +177,7 @@ impl World {
             is_only_broker: false,
             disks: self.suspicion(node),
             cluster,
+            is_leader_deserted: false,
             unreadable_for: Duration::ZERO,
             held_for: to_duration(self.nodes[node].guard.held_since.map_or(0, |since| self.now - since)),
             was_ahead: self.nodes[node].guard.has_raised_alarm,
