@@ -19,7 +19,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::model::{NodeName, QuorumAnswer, Role, Voter};
 use crate::recovery::peers;
 
-use super::quorum::NodeFacts;
+use super::quorum::{NodeFacts, Refusal};
 
 const LIMIT: Duration = Duration::from_secs(2);
 /// Members that are a majority elect a leader within this time.
@@ -44,6 +44,21 @@ pub(crate) async fn has_quorum(config: &Config) -> bool {
 pub(crate) async fn gets_quorum(config: &Config) -> bool {
     let look = async || if has_quorum(config).await { Ok(()) } else { Err(()) };
     poll(Deadline::after(ELECTION_LIMIT), PAUSE, look).await.is_ok()
+}
+
+/// Fails if a controller leads without a majority for the time of an election.
+pub(crate) async fn require_followers(config: &Config) -> Result<(), Refusal> {
+    if !config.uses_controllers() {
+        return Ok(());
+    }
+    let look = async || {
+        let outcomes = quorum::probe_all(&Controller::all(config), LIMIT).await;
+        let Some(seen) = quorum::active(&outcomes).filter(|seen| seen.is_deserted()) else { return Ok(()) };
+        let absent = seen.absent_voters();
+        let nodes = config.nodes_with(Role::Controller).filter(|node| absent.contains(&node.controller));
+        Err(Refusal::Deserted(nodes.map(|node| node.name.clone()).collect()))
+    };
+    poll(Deadline::after(ELECTION_LIMIT), PAUSE, look).await
 }
 
 /// Gives the brokers time to find a new leader. If none does, the next step that needs one says so.

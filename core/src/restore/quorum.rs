@@ -123,6 +123,13 @@ pub enum Refusal {
         names(.0)
     )]
     NeedsMachines(Vec<NodeName>),
+    #[error(
+        "there is no quorum, because the active controller does not hear from {}. Start kafka-node there, or check the \
+         network. For a node whose disks are gone, start it on a new machine with that name and id, which copies the \
+         metadata. Then run recover again",
+        names(.0)
+    )]
+    Deserted(Vec<NodeName>),
 }
 
 pub fn names(nodes: &[NodeName]) -> String {

@@ -78,6 +78,7 @@ pub(super) async fn bring_back(
 
 /// The end of [`bring_back`] if there is a quorum already.
 async fn with_quorum(config: &Config, args: &RecoverArgs, fields: &mut Value) -> Result<bool, Exit> {
+    survey::require_followers(config).await.map_err(|why| refuse(&why.to_string(), fields))?;
     if !args.from.is_empty() {
         let text = "there is a quorum, so --from is not used. If its metadata is older or wrong, stop kafka-node on \
                     all nodes first";
