@@ -204,6 +204,12 @@ pub fn may_be_electing(nodes: &[NodeFacts]) -> bool {
     nodes.iter().any(|node| node.member == Voter::Running)
 }
 
+/// Whether a node that the operator has given up is alive.
+pub fn contradicts_loss(quorum: Role, this: &NodeName, nodes: &[NodeFacts]) -> bool {
+    let mut lost = nodes.iter().filter(|node| node.is_lost);
+    lost.any(|node| node.name == *this || node.member == Voter::InQuorum || require_silence(quorum, node).is_err())
+}
+
 /// A broker keeps leading its partitions without a quorum, so its disks would not stay as they were read.
 fn require_disks(left: &[&NodeFacts]) -> Result<(), Refusal> {
     let running = names_of(left, |node| node.runs_broker);

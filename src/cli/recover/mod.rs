@@ -60,13 +60,13 @@ pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
     if args.restore_retention {
         return block_on(retention::restore(config, args));
     }
-    let lost = match lost(config, &args.lost) {
+    let mut lost = match lost(config, &args.lost) {
         Ok(lost) => lost,
         Err(error) => return fail(Exit::Usage, &error),
     };
     block_on(async {
         let mut fields = json!({ "quorum": null, "partitions": [], "errors": [] });
-        let exit = match quorum::bring_back(config, args, &lost.nodes, &mut fields).await {
+        let exit = match quorum::bring_back(config, args, &mut lost, &mut fields).await {
             Ok(is_back) => {
                 let exit = partitions::elect(config, args, lost.brokers, &mut fields).await;
                 if is_back && !args.json && !args.dry_run {

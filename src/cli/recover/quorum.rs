@@ -15,23 +15,25 @@ use crate::recovery::copies::LogEnd;
 use crate::restore::bring_up::{self, Setback};
 use crate::restore::draft::{self, Draft};
 use crate::restore::installation::{ORDER_VERSION, Order};
-use crate::restore::quorum::{Beginning, Refusal, Verdict, may_be_electing};
+use crate::restore::quorum::{Beginning, Refusal, Verdict, contradicts_loss, may_be_electing};
 use crate::restore::situation::Situation;
 use crate::restore::survey::{self, Lack};
 use crate::restore::{copy, order, seed};
 
-use super::{RecoverArgs, advice, give_up, plan};
+use super::{Lost, RecoverArgs, advice, give_up, plan};
 
 const UNCHANGED: &str = "nothing was changed";
 const AGAIN: &str = "then run the same command again";
 
-/// Returns whether the quorum was gone and is back. The error ends the command.
+/// Returns whether the quorum was gone and is back. The error ends the command. If `given_up` proves wrong, its brokers
+/// are taken back.
 pub(super) async fn bring_back(
     config: &Config,
     args: &RecoverArgs,
-    lost: &[NodeName],
+    given_up: &mut Lost,
     fields: &mut Value,
 ) -> Result<bool, Exit> {
+    let lost = given_up.nodes.as_slice();
     // Only an operator who names what he has lost or found gets another quorum, or one whose member has no data.
     let role = config.quorum();
     let is_empty =
@@ -47,7 +49,13 @@ pub(super) async fn bring_back(
     let beginning = match order::read(config) {
         Some(_) => None,
         None => match plan_and_order(config, args, lost, fields).await? {
-            Next::Elected => {
+            Next::Elected { is_loss_doubtful } => {
+                if is_loss_doubtful {
+                    let text = "there is a quorum now, and a node that --lost names is alive, so --lost is not used. \
+                                See kafka-node status before you repeat the command, which then gives up that node";
+                    print_remark(Priority::Warning, text);
+                    given_up.brokers.clear();
+                }
                 survey::await_current_broker(config).await;
                 return with_quorum(config, args, fields).await;
             }
@@ -91,7 +99,7 @@ async fn with_quorum(config: &Config, args: &RecoverArgs, fields: &mut Value) ->
 
 enum Next {
     /// The members have elected a leader since the first look.
-    Elected,
+    Elected { is_loss_doubtful: bool },
     /// There may be a quorum that kafka-node cannot see.
     Partitions,
     /// This node's member starts as it is.
@@ -107,8 +115,9 @@ async fn plan_and_order(
     fields: &mut Value,
 ) -> Result<Next, Exit> {
     let situation = Situation::look(config, &args.from, lost).await.map_err(|why| refuse(&why, fields))?;
+    let is_loss_doubtful = contradicts_loss(config.quorum(), &config.this_node().name, &situation.nodes);
     let beginning = match &situation.verdict {
-        Ok(Verdict::Works) => return Ok(Next::Elected),
+        Ok(Verdict::Works) => return Ok(Next::Elected { is_loss_doubtful }),
         Ok(Verdict::Start) => return Ok(Next::Start),
         // An election needs only the brokers.
         Err(Refusal::MajorityLeft(_)) if survey::is_hidden(config).await => return Ok(Next::Partitions),
@@ -117,7 +126,7 @@ async fn plan_and_order(
             if may_be_electing(&situation.nodes) {
                 show(args, "another quorum member runs, but no leader responds; waiting for an election");
                 if survey::gets_quorum(config).await {
-                    return Ok(Next::Elected);
+                    return Ok(Next::Elected { is_loss_doubtful });
                 }
             }
             let exit = if matches!(refusal, Refusal::MajorityLeft(_)) { Exit::Unavailable } else { Exit::No };
