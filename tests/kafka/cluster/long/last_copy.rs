@@ -1,7 +1,7 @@
 //! Two faults at once, one of which empties a disk: no record that another disk still has may be lost.
 
 mod metadata;
-mod records;
+pub mod records;
 mod survivors;
 
 use std::fs;
@@ -17,7 +17,7 @@ use records::Topic;
 
 pub const KAFKA_3: &str = "KAFKA_NODE_TEST_KAFKA_3_HOME";
 pub const KAFKA_4: &str = "KAFKA_NODE_TEST_KAFKA_4_HOME";
-const HELD: &str = "replicas-lost";
+pub const HELD: &str = "replicas-lost";
 /// All that a new machine lacks. The bed has the data of a separate controller in `zookeeper`.
 pub const MACHINE: [&str; 4] = ["kafka-a", "kafka-b", "zookeeper", "state"];
 
@@ -57,7 +57,7 @@ fn why(status: &Value) -> String {
 }
 
 /// Does what `why` says until all nodes are ready. Which broker the controllers leave in sync is a matter of timing.
-fn follow_advice(bed: &Bed) {
+pub fn follow_advice(bed: &Bed) {
     let needs_recover = |n: &usize| why(&bed.status(*n)).contains("kafka-node recover");
     for n in bed.nodes().rev() {
         bed.until(n, "ready", START * 2, |status| {
@@ -69,7 +69,7 @@ fn follow_advice(bed: &Bed) {
 }
 
 /// Starts three nodes, and writes 600 records with three replicas, of which two must be in sync.
-fn filled(bed: &mut Bed, net: &'static str) -> Topic {
+pub fn filled(bed: &mut Bed, net: &'static str) -> Topic {
     bed.start_all();
     let orders = Topic::create(net, "orders", 3, 3, &[("min.insync.replicas", "2")]);
     orders.write(200);
