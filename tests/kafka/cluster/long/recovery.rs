@@ -212,6 +212,8 @@ mod variants {
         let mut bed = kraft_bed("127.0.151", 3, KAFKA_3, "quorum = 'static'\ncombined = true\n[reboot]\nsettle = '1s'");
         fill(&mut bed, "before");
         lose(&mut bed, &[2, 3]);
+        // If the survivor is the leader, it resigns only after a few seconds.
+        bed.until_printed(1, &format!("{BOTH} --dry-run"), "a static quorum needs all");
         run(&bed, 1, &format!("{BOTH} --yes"), false, "quorum = \"dynamic\"");
         let file = bed.config().with_file_name("conf.d/kraft.toml");
         fs::write(&file, fs::read_to_string(&file).expect("read").replace("'static'", "'dynamic'")).expect("edited");
