@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::model::Priority;
 use crate::restore::backup::{self, Backup, Manifest};
-use crate::restore::survey::has_quorum;
+use crate::restore::survey;
 
 use super::Exit;
 use super::common::{block_on, fail, print_or_log, print_remark};
@@ -52,6 +52,15 @@ pub(super) fn backup(config: &Config, args: &BackupArgs) -> Exit {
         }
         if made.left_out.is_empty() { Exit::Yes } else { Exit::No }
     })
+}
+
+/// `recover` takes a backup without a quorum for all that its node has, so an election must not count as none.
+async fn has_quorum(config: &Config) -> bool {
+    if let Some(has_quorum) = survey::has_quorum_for_sure(config).await {
+        return has_quorum;
+    }
+    print_remark(Priority::Info, "no leader of the quorum responds; waiting a few seconds for an election");
+    survey::gets_quorum(config).await
 }
 
 fn replace(path: &Path, made: &Backup) -> Result<(), String> {

@@ -37,13 +37,22 @@ pub(crate) fn has_own_quorum(config: &Config) -> bool {
 
 /// Whether any member is in a quorum.
 pub(crate) async fn has_quorum(config: &Config) -> bool {
-    answers(config).await.iter().any(|answer| matches!(answer, QuorumAnswer::Serving(_)))
+    has_quorum_for_sure(config).await == Some(true)
 }
 
 /// Whether there is a quorum after the time of an election, or earlier.
 pub(crate) async fn gets_quorum(config: &Config) -> bool {
     let look = async || if has_quorum(config).await { Ok(()) } else { Err(()) };
     poll(Deadline::after(ELECTION_LIMIT), PAUSE, look).await.is_ok()
+}
+
+/// Whether there is a quorum, if one look can tell: a member that runs may be in an election, and a silent one only slow.
+pub(crate) async fn has_quorum_for_sure(config: &Config) -> Option<bool> {
+    let answers = answers(config).await;
+    if answers.iter().any(|answer| matches!(answer, QuorumAnswer::Serving(_))) {
+        return Some(true);
+    }
+    answers.iter().all(|answer| *answer == QuorumAnswer::Refused).then_some(false)
 }
 
 /// Fails if a controller leads without a majority for the time of an election.

@@ -1,4 +1,4 @@
-//! `kafka-node recover` while the controllers change their leader.
+//! `kafka-node recover` and `backup` while the controllers change their leader.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use super::super::last_copy::{
     HELD, MACHINE, empty, filled, follow_advice, kraft_bed, records::Topic, separate_controller,
 };
-use super::{lose, run};
+use super::{backup, lose, run};
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of, signal, waits_for};
 use crate::cluster::{START, ready};
@@ -66,6 +66,17 @@ mod variants {
         let said = run(&bed, this, &format!("recover --lost kafkanode{named} --yes"), false, "without a leader:");
         assert!(said.contains("--lost is not used") && !said.contains("given up"), "{said}");
         bed.cut_power(None);
+    }
+
+    #[test]
+    fn a_backup_from_an_election_does_not_count_as_made_after_the_loss() {
+        budget::take(6, 80);
+        let (mut bed, _, [leader, this, other]) = start("127.0.172");
+        freeze(&bed, leader);
+        let earlier = backup(&bed, other);
+        bed.cut_power(None);
+        let command = format!("recover --lost kafkanode{leader} --from {earlier} --dry-run");
+        run(&bed, this, &command, false, &format!("but kafkanode{this} has it up to offset"));
     }
 
     #[test]
