@@ -106,6 +106,9 @@ impl StartGuard {
         if matches!(danger, Some(Danger::WouldLead(_))) {
             self.held_since.get_or_insert(begun);
         }
+        if matches!(danger, Some(Danger::WouldLead(_) | Danger::OlderMetadata)) {
+            self.clearance = None;
+        }
         let clearance = self.clearance.as_ref().filter(|(until, _)| !until.is_over());
         if let (Some(Danger::NoQuorum | Danger::Unreadable(_)), Some((_, permit))) = (&danger, clearance) {
             return Verdict::Go(permit.clone());
@@ -249,5 +252,33 @@ fn verdict(
         Start::AfterQuorum => (Verdict::AfterQuorum, None),
         Start::Wait(danger) => (Verdict::Wait(finding(&danger)), Some(danger)),
         Start::OnlyVote(danger) => (Verdict::OnlyVote(finding(&danger)), Some(danger)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Source, load};
+
+    fn blank_disk(cluster: ClusterView) -> Report {
+        let (holdings, known, tails) = Default::default();
+        Report::Start(Survey { disks: Suspicion::Blank, cluster, is_leader_deserted: false, holdings, known, tails })
+    }
+
+    #[test]
+    fn a_permit_outlasts_the_quorum_but_no_proof_of_danger() {
+        let root = tempfile::tempdir().expect("a directory");
+        let path = root.path().join("a.toml");
+        let nodes = "node = [{ name = 'a', id = 1 }, { name = 'b', id = 2 }, { name = 'c', id = 3 }]";
+        fs::write(&path, nodes).expect("written");
+        let mut config = load(&Source { path, node: Some("a".into()), host_names: vec![] }).expect("valid");
+        config.paths.state_dir = root.path().to_owned();
+        let mut guard = StartGuard::default();
+        guard.remember(Permit::default());
+        let mut starts = |inquire| matches!(guard.judge(&config, &Site::default(), true, inquire), Verdict::Go(_));
+        let leaderless: Inquire = |_, _| Ok(blank_disk(ClusterView::Leaderless));
+        assert!(starts(leaderless));
+        assert!(!starts(|_, _| Ok(blank_disk(ClusterView::Older))));
+        assert!(!starts(leaderless));
     }
 }
