@@ -55,19 +55,24 @@ pub(crate) async fn has_quorum_for_sure(config: &Config) -> Option<bool> {
     answers.iter().all(|answer| *answer == QuorumAnswer::Refused).then_some(false)
 }
 
-/// Fails if a controller leads without a majority for the time of an election.
+/// Fails unless a controller leads with a majority. ZooKeeper has no leader without one.
 pub(crate) async fn require_followers(config: &Config) -> Result<(), Refusal> {
     if !config.uses_controllers() {
         return Ok(());
     }
-    let look = async || {
-        let outcomes = quorum::probe_all(&Controller::all(config), LIMIT).await;
-        let Some(seen) = quorum::active(&outcomes).filter(|seen| seen.is_deserted()) else { return Ok(()) };
-        let absent = seen.absent_voters();
-        let nodes = config.nodes_with(Role::Controller).filter(|node| absent.contains(&node.controller));
-        Err(Refusal::Deserted(nodes.map(|node| node.name.clone()).collect()))
-    };
-    poll(Deadline::after(ELECTION_LIMIT), PAUSE, look).await
+    let outcomes = quorum::probe_all(&Controller::all(config), LIMIT).await;
+    let seen = quorum::active(&outcomes).ok_or(Refusal::LeaderGone)?;
+    if !seen.is_deserted() {
+        return Ok(());
+    }
+    let absent = seen.absent_voters();
+    let nodes = config.nodes_with(Role::Controller).filter(|node| absent.contains(&node.controller));
+    Err(Refusal::Deserted(nodes.map(|node| node.name.clone()).collect()))
+}
+
+/// Repeats [`require_followers`] for the time of an election.
+pub(crate) async fn await_followers(config: &Config) -> Result<(), Refusal> {
+    poll(Deadline::after(ELECTION_LIMIT), PAUSE, async || require_followers(config).await).await
 }
 
 /// Gives the brokers time to find a new leader. If none does, the next step that needs one says so.

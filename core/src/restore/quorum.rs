@@ -130,6 +130,8 @@ pub enum Refusal {
         names(.0)
     )]
     Deserted(Vec<NodeName>),
+    #[error("the quorum has just lost its leader; run the same command again")]
+    LeaderGone,
 }
 
 pub fn names(nodes: &[NodeName]) -> String {

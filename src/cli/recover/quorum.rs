@@ -43,21 +43,18 @@ pub(super) async fn bring_back(
         return Ok(false);
     }
     if survey::has_quorum(config).await {
-        return with_quorum(config, args, fields).await;
+        return with_quorum(config, args, given_up, fields).await;
     }
     // The supervisor may be in the middle of an earlier order, so the disks would mislead.
     let beginning = match order::read(config) {
         Some(_) => None,
         None => match plan_and_order(config, args, lost, fields).await? {
             Next::Elected { is_loss_doubtful } => {
-                if is_loss_doubtful {
-                    let text = "there is a quorum now, and a node that --lost names is alive, so --lost is not used. \
-                                See kafka-node status before you repeat the command, which then gives up that node";
-                    print_remark(Priority::Warning, text);
-                    given_up.brokers.clear();
-                }
                 survey::await_current_broker(config).await;
-                return with_quorum(config, args, fields).await;
+                if is_loss_doubtful || is_any_alive(config, lost).await {
+                    take_back(given_up);
+                }
+                return with_quorum(config, args, given_up, fields).await;
             }
             Next::Partitions => return Ok(false),
             Next::Start => None,
@@ -85,8 +82,20 @@ pub(super) async fn bring_back(
 }
 
 /// The end of [`bring_back`] if there is a quorum already.
-async fn with_quorum(config: &Config, args: &RecoverArgs, fields: &mut Value) -> Result<bool, Exit> {
-    survey::require_followers(config).await.map_err(|why| refuse(&why.to_string(), fields))?;
+async fn with_quorum(
+    config: &Config,
+    args: &RecoverArgs,
+    given_up: &mut Lost,
+    fields: &mut Value,
+) -> Result<bool, Exit> {
+    if survey::require_followers(config).await.is_err() {
+        show(args, "no controller leads a majority; waiting for the others");
+        survey::await_followers(config).await.map_err(|why| refuse(&why.to_string(), fields))?;
+        survey::await_current_broker(config).await;
+        if is_any_alive(config, &given_up.nodes).await {
+            take_back(given_up);
+        }
+    }
     if !args.from.is_empty() {
         let text = "there is a quorum, so --from is not used. If its metadata is older or wrong, stop kafka-node on \
                     all nodes first";
@@ -95,6 +104,18 @@ async fn with_quorum(config: &Config, args: &RecoverArgs, fields: &mut Value) ->
     // An interrupted command continues here, perhaps while the broker still starts.
     let has_shrunk = matches!(survey::lack(&config.with_members(None)).await, Some(Lack::Missing(_)));
     if has_shrunk && !args.dry_run { await_brokers(config, args, None, fields).await } else { Ok(false) }
+}
+
+/// A quorum that forms while the command waits may do so because one of the `lost` nodes has returned.
+async fn is_any_alive(config: &Config, lost: &[NodeName]) -> bool {
+    contradicts_loss(config.quorum(), &config.this_node().name, &survey::nodes(config, lost).await)
+}
+
+fn take_back(given_up: &mut Lost) {
+    let text = "there is a quorum now, and a node that --lost names is alive, so --lost is not used. See kafka-node \
+                status before you repeat the command, which then gives up that node";
+    print_remark(Priority::Warning, text);
+    *given_up = Lost::default();
 }
 
 enum Next {

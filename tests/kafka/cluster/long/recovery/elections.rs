@@ -1,5 +1,6 @@
 //! `kafka-node recover` and `backup` while the controllers change their leader.
 
+use std::io::{BufRead, BufReader, pipe};
 use std::time::Duration;
 
 use kafka_node::client::kafka::quorum::{self, Controller};
@@ -51,6 +52,22 @@ fn freeze(bed: &Bed, n: usize) {
     strike(bed, n, "controller", Signal::SIGSTOP);
 }
 
+/// Runs `command` on node `n`, calls `act` when it begins to wait for the controllers, and returns all that it prints.
+fn while_it_waits(bed: &Bed, n: usize, command: &str, act: impl Fn()) -> String {
+    let (output, stdout) = pipe().expect("a pipe");
+    let stderr = stdout.try_clone().expect("a pipe");
+    let mut child = bed.command(n).args(command.split(' ')).stdout(stdout).stderr(stderr).spawn().expect("a command");
+    let mut said = Vec::new();
+    for line in BufReader::new(output).lines().map_while(Result::ok) {
+        if line.contains("waiting for the others") {
+            act();
+        }
+        said.push(line);
+    }
+    child.wait().expect("its end");
+    said.join("\n")
+}
+
 mod variants {
     use super::*;
 
@@ -64,6 +81,31 @@ mod variants {
         bed.until_printed(this, "recover --dry-run", "without a leader:");
         freeze(&bed, leader);
         let said = run(&bed, this, &format!("recover --lost kafkanode{named} --yes"), false, "without a leader:");
+        assert!(said.contains("--lost is not used") && !said.contains("given up"), "{said}");
+        bed.cut_power(None);
+    }
+
+    #[test]
+    fn a_lone_leader_that_falls_silent_is_no_quorum_and_a_node_that_returns_to_it_is_not_given_up() {
+        budget::take(6, 120);
+        let net = "127.0.186";
+        let (mut bed, _, [leader, named, other]) = start(net);
+        let controllers = [1, 2, 3].map(|n| pid_of(&bed.status(n), "controller").expect("a controller"));
+        let to_controller = |n: usize, with| signal(controllers[n - 1].try_into().expect("a pid"), with);
+        Topic::create(net, "single", 3, 1, &[("min.insync.replicas", "1")]);
+        strike(&bed, named, "kafka", Signal::SIGKILL);
+        bed.until_printed(leader, "recover --dry-run", "without a leader:");
+        bed.nodes().for_each(|n| signal(bed.supervisor(n), Signal::SIGSTOP));
+        [named, other].into_iter().for_each(|n| to_controller(n, Signal::SIGSTOP));
+        until_deserted(&bed);
+        let command = format!("recover --lost kafkanode{named} --dry-run");
+
+        let said = while_it_waits(&bed, leader, &command, || to_controller(leader, Signal::SIGSTOP));
+        assert!(said.contains("has just lost its leader"), "{said}");
+        to_controller(leader, Signal::SIGCONT);
+        until_deserted(&bed);
+
+        let said = while_it_waits(&bed, leader, &command, || to_controller(named, Signal::SIGCONT));
         assert!(said.contains("--lost is not used") && !said.contains("given up"), "{said}");
         bed.cut_power(None);
     }
