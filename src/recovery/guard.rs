@@ -98,7 +98,8 @@ impl StartGuard {
         let begun = Instant::now();
         let survey = survey(config, site, asks_cluster, self.known(config), inquire);
         self.learn(config, survey.known);
-        let is_unreadable = matches!(survey.cluster, ClusterView::Unreadable { .. });
+        // A leader without a majority is as good as none, and for a quorum a suspect broker waits without a limit.
+        let is_unreadable = matches!(survey.cluster, ClusterView::Unreadable { .. }) && !survey.is_leader_deserted;
         self.unreadable_since = if is_unreadable { self.unreadable_since.or(Some(begun)) } else { None };
         let elapsed = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| since.elapsed());
         let holdings = survey.holdings.clone();
@@ -259,26 +260,43 @@ fn verdict(
 mod tests {
     use super::*;
     use crate::config::{Source, load};
+    use crate::recovery::start::PATIENCE;
 
-    fn blank_disk(cluster: ClusterView) -> Report {
+    fn blank_disk(cluster: ClusterView) -> Survey {
         let (holdings, known, tails) = Default::default();
-        Report::Start(Survey { disks: Suspicion::Blank, cluster, is_leader_deserted: false, holdings, known, tails })
+        Survey { disks: Suspicion::Blank, cluster, is_leader_deserted: false, holdings, known, tails }
     }
 
-    #[test]
-    fn a_permit_outlasts_the_quorum_but_no_proof_of_danger() {
+    fn unreadable(is_leader_deserted: bool) -> Report {
+        let cluster = ClusterView::Unreadable { error: "late".to_owned(), is_denied: false };
+        Report::Start(Survey { is_leader_deserted, ..blank_disk(cluster) })
+    }
+
+    fn starts(guard: &mut StartGuard, inquire: Inquire) -> bool {
         let root = tempfile::tempdir().expect("a directory");
         let path = root.path().join("a.toml");
         let nodes = "node = [{ name = 'a', id = 1 }, { name = 'b', id = 2 }, { name = 'c', id = 3 }]";
         fs::write(&path, nodes).expect("written");
         let mut config = load(&Source { path, node: Some("a".into()), host_names: vec![] }).expect("valid");
         config.paths.state_dir = root.path().to_owned();
+        matches!(guard.judge(&config, &Site::default(), true, inquire), Verdict::Go(_))
+    }
+
+    #[test]
+    fn a_permit_outlasts_the_quorum_but_no_proof_of_danger() {
         let mut guard = StartGuard::default();
         guard.remember(Permit::default());
-        let mut starts = |inquire| matches!(guard.judge(&config, &Site::default(), true, inquire), Verdict::Go(_));
-        let leaderless: Inquire = |_, _| Ok(blank_disk(ClusterView::Leaderless));
-        assert!(starts(leaderless));
-        assert!(!starts(|_, _| Ok(blank_disk(ClusterView::Older))));
-        assert!(!starts(leaderless));
+        let leaderless: Inquire = |_, _| Ok(Report::Start(blank_disk(ClusterView::Leaderless)));
+        assert!(starts(&mut guard, leaderless));
+        assert!(!starts(&mut guard, |_, _| Ok(Report::Start(blank_disk(ClusterView::Older)))));
+        assert!(!starts(&mut guard, leaderless));
+    }
+
+    #[test]
+    fn the_time_beside_a_lone_leader_does_not_count_towards_an_unchecked_start() {
+        let mut guard = StartGuard { unreadable_since: Instant::now().checked_sub(PATIENCE), ..StartGuard::default() };
+        assert!(starts(&mut guard, |_, _| Ok(unreadable(false))));
+        assert!(!starts(&mut guard, |_, _| Ok(unreadable(true))));
+        assert!(!starts(&mut guard, |_, _| Ok(unreadable(false))));
     }
 }
