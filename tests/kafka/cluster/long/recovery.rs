@@ -30,6 +30,17 @@ fn run(bed: &Bed, n: usize, command: &str, succeeds: bool, wanted: &str) -> Stri
     said
 }
 
+/// The first run of `command` on node 1 that succeeds changes nothing. During an election it may refuse.
+#[track_caller]
+fn has_nothing_to_do(bed: &Bed, command: &str) {
+    bed.until(1, command, START, |_| {
+        let (is_ok, said) = say(bed, 1, &Vec::from_iter(command.split(' ')));
+        println!("{command}: {said}");
+        assert!(!is_ok || said.contains("nothing to do"), "{}", bed.story(1));
+        is_ok
+    });
+}
+
 /// Runs `Client.java` against node `n`, and returns what it has printed.
 #[track_caller]
 fn client(bed: &Bed, n: usize, mode: &str) -> String {
@@ -101,7 +112,7 @@ fn becomes_whole(bed: &Bed) {
     bed.until_printed(1, "apply --yes", "the change is done");
     run(bed, 1, "verify", true, "");
     bed.until(1, "safe to stop", START, |_| say(bed, 1, &["can-reboot"]).0);
-    run(bed, 1, "apply --dry-run", true, "nothing to do");
+    has_nothing_to_do(bed, "apply --dry-run");
 }
 
 #[test]
@@ -117,10 +128,12 @@ fn one_of_three_secured_combined_nodes_brings_the_cluster_back() {
         assert!(files.contains(part), "no {part} in {files}");
     }
     restores_the_configuration(&bed, &earlier);
-    run(&bed, 1, &format!("{BOTH} --yes"), true, "nothing to do");
+    has_nothing_to_do(&bed, &format!("{BOTH} --yes"));
 
     lose(&mut bed, &[2, 3]);
     bed.until_printed(1, "why", BOTH);
+    // If the survivor is the leader, it resigns only after a few seconds.
+    bed.until_printed(1, &format!("{BOTH} --dry-run"), "the newest copy");
     run(&bed, 1, "recover --lost kafkanode2 --yes", false, "the quorum is not lost");
     run(
         &bed,
@@ -137,7 +150,7 @@ fn one_of_three_secured_combined_nodes_brings_the_cluster_back() {
     let said = run(&bed, 1, &format!("{BOTH} --yes"), true, "kafka-node apply");
     println!("{said}\nrecover took {:?}", begin.elapsed());
     assert_eq!(fs::read_dir(&kept).expect("the former log").count(), 1);
-    run(&bed, 1, &format!("{BOTH} --yes"), true, "nothing to do");
+    has_nothing_to_do(&bed, &format!("{BOTH} --yes"));
     assert_eq!(client(&bed, 1, "after"), format!("{ALL_IS_THERE}, 1 ACLs"));
 
     // One machine is replaced, and the other returns after all.

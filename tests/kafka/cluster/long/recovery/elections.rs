@@ -15,6 +15,8 @@ use crate::cluster::bed::{Bed, pid_of, signal, waits_for};
 use crate::cluster::{START, ready};
 use crate::quorum::until;
 
+const WAITS: &str = "waiting for the others";
+
 /// Starts three nodes with records. Returns the node of the leader, then those of the followers. In this release a leader
 /// never resigns. The others replace a silent one only after `recover` has had its first look.
 fn start(net: &'static str) -> (Bed, Topic, [usize; 3]) {
@@ -54,12 +56,17 @@ fn freeze(bed: &Bed, n: usize) {
 
 /// Runs `command` on node `n`, calls `act` when it begins to wait for the controllers, and returns all that it prints.
 fn while_it_waits(bed: &Bed, n: usize, command: &str, act: impl Fn()) -> String {
+    // If the leader misses the first look, the command refuses without that wait.
+    (0..3).map(|_| watch(bed, n, command, &act)).find(|said| said.contains(WAITS)).expect("a wait")
+}
+
+fn watch(bed: &Bed, n: usize, command: &str, act: impl Fn()) -> String {
     let (output, stdout) = pipe().expect("a pipe");
     let stderr = stdout.try_clone().expect("a pipe");
     let mut child = bed.command(n).args(command.split(' ')).stdout(stdout).stderr(stderr).spawn().expect("a command");
     let mut said = Vec::new();
     for line in BufReader::new(output).lines().map_while(Result::ok) {
-        if line.contains("waiting for the others") {
+        if line.contains(WAITS) {
             act();
         }
         said.push(line);
@@ -106,6 +113,7 @@ mod variants {
         until_deserted(&bed);
 
         let said = while_it_waits(&bed, leader, &command, || to_controller(named, Signal::SIGCONT));
+        assert!(said.contains("without a leader:"), "{said}");
         assert!(said.contains("--lost is not used") && !said.contains("given up"), "{said}");
         bed.cut_power(None);
     }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::super::last_copy::{KAFKA_4, kraft_bed};
 use super::super::{combined, securing};
-use super::{backup, becomes_whole, client, fill, run};
+use super::{backup, becomes_whole, client, fill, has_nothing_to_do, run};
 use crate::budget;
 use crate::cluster::bed::Bed;
 use crate::cluster::claims::say;
@@ -50,7 +50,7 @@ fn recover(bed: &Bed, options: &str) -> String {
     let said = run(bed, 1, &command, true, "No node has the metadata");
     assert!(said.contains("every partition has a leader"), "{said}");
     println!("recover took {:?}", begin.elapsed());
-    run(bed, 1, &command, true, "nothing to do");
+    has_nothing_to_do(bed, &command);
     said
 }
 
