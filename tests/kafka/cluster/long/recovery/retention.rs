@@ -31,7 +31,10 @@ async fn a_limit_that_the_broker_does_not_show_yet_is_not_overwritten() {
 
     // A broker lists a topic first, and applies no later change until it has created all its logs.
     let large = NewTopic { name: "large", partitions: 1000, replicas: 1, configs: &[] };
-    broker.create_topic(&large, LIMIT).await.expect("a topic");
+    if let Err(error) = broker.create_topic(&large, LIMIT).await {
+        // The broker repeats a request that takes the controller more than 2 s.
+        assert!(error.to_string().contains("TopicAlreadyExists"), "{error}");
+    }
     until("the large topic", async || broker.partitions(large.name, LIMIT).await.expect("metadata")).await;
     let values = [(TIME, Some(MONTH.to_owned()))].into();
     broker.alter(&[Alteration { resource: Resource::Topic("raised".to_owned()), values }], LIMIT).await.expect("set");
