@@ -55,9 +55,13 @@ fn freeze(bed: &Bed, n: usize) {
 }
 
 /// Runs `command` on node `n`, calls `act` when it begins to wait for the controllers, and returns all that it prints.
+/// The command must give up no replica.
 fn while_it_waits(bed: &Bed, n: usize, command: &str, act: impl Fn()) -> String {
     // If the leader misses the first look, the command refuses without that wait.
-    (0..3).map(|_| watch(bed, n, command, &act)).find(|said| said.contains(WAITS)).expect("a wait")
+    let runs = (0..3).map(|_| watch(bed, n, command, &act));
+    runs.inspect(|said| assert!(!said.contains("given up"), "{said}"))
+        .find(|said| said.contains(WAITS))
+        .expect("a wait")
 }
 
 fn watch(bed: &Bed, n: usize, command: &str, act: impl Fn()) -> String {
