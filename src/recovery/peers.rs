@@ -60,6 +60,12 @@ pub(crate) async fn running(config: &Config, brokers: &BTreeSet<BrokerId>, limit
     ask(config, brokers, limit).await.into_iter().filter(|(_, peer)| peer.runs()).map(|(broker, _)| broker).collect()
 }
 
+/// Those of `brokers` that their supervisor holds back.
+pub(crate) async fn waiting(config: &Config, brokers: &BTreeSet<BrokerId>, limit: Duration) -> BTreeSet<BrokerId> {
+    let peers = ask(config, brokers, limit).await.into_iter();
+    peers.filter(|(_, peer)| matches!(peer, Peer::Waiting(_))).map(|(broker, _)| broker).collect()
+}
+
 async fn ask_one(node: &Node, client: Option<BrokerClient>, limit: Duration) -> Peer {
     let mut denial = "kafka-node can log in only to the broker of its own node".to_owned();
     if let Some(mut client) = client {

@@ -19,7 +19,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::model::{NodeName, QuorumAnswer, Role, Voter};
 use crate::recovery::peers;
 
-use super::quorum::{NodeFacts, Refusal};
+use super::quorum::{NodeFacts, Refusal, returned};
 
 const LIMIT: Duration = Duration::from_secs(2);
 /// Members that are a majority elect a leader within this time.
@@ -125,6 +125,18 @@ pub(crate) async fn nodes(config: &Config, lost: &[NodeName]) -> Vec<NodeFacts> 
         metadata: None,
     };
     config.nodes.iter().map(facts).collect()
+}
+
+/// Those of `lost` that respond now.
+pub(crate) async fn responding(config: &Config, lost: &[NodeName]) -> Vec<NodeName> {
+    // Ask the voters of the files: the new quorum no longer lists the lost nodes.
+    let files = config.with_members(None);
+    let with_broker = || files.nodes_with(Role::Kafka).filter(|node| lost.contains(&node.name));
+    let brokers = with_broker().map(|node| node.broker).collect();
+    let (facts, held) = tokio::join!(nodes(&files, lost), peers::waiting(&files, &brokers, LIMIT));
+    let waiting = with_broker().filter(|node| held.contains(&node.broker));
+    let waiting: Vec<NodeName> = waiting.map(|node| node.name.clone()).collect();
+    returned(&config.this_node().name, &facts, &waiting)
 }
 
 /// Those of `nodes` whose reply to a connection at `port` `counts`.

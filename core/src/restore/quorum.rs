@@ -212,6 +212,16 @@ pub fn contradicts_loss(quorum: Role, this: &NodeName, nodes: &[NodeFacts]) -> b
     lost.any(|node| node.name == *this || node.member == Voter::InQuorum || require_silence(quorum, node).is_err())
 }
 
+/// The given-up nodes on which anything of kafka-node runs. They may have the last copy of records, even beside an empty
+/// member. `waiting` are the nodes whose supervisor responds in place of its broker.
+pub fn returned(this: &NodeName, nodes: &[NodeFacts], waiting: &[NodeName]) -> Vec<NodeName> {
+    let lost: Vec<&NodeFacts> = nodes.iter().filter(|node| node.is_lost).collect();
+    names_of(&lost, |node| {
+        let is_supervised = node.runs_supervisor || waiting.contains(&node.name);
+        node.name == *this || is_supervised || node.runs_broker || node.member != Voter::Silent
+    })
+}
+
 /// A broker keeps leading its partitions without a quorum, so its disks would not stay as they were read.
 fn require_disks(left: &[&NodeFacts]) -> Result<(), Refusal> {
     let running = names_of(left, |node| node.runs_broker);

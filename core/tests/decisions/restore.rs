@@ -4,7 +4,7 @@ use kafka_node_core::model::{NodeName, Role, Voter};
 use kafka_node_core::recovery::copies::LogEnd;
 use kafka_node_core::restore::appendix;
 use kafka_node_core::restore::installation::{Effect, Found, ORDER_VERSION, Order, VALIDITY, Void, effects};
-use kafka_node_core::restore::quorum::{Beginning, Metadata, NodeFacts, Refusal, Request, Verdict, decide};
+use kafka_node_core::restore::quorum::{Beginning, Metadata, NodeFacts, Refusal, Request, Verdict, decide, returned};
 
 const STATIC: Request = Request { quorum: Role::Controller, is_dynamic: false, has_earlier: false };
 
@@ -79,6 +79,19 @@ fn a_new_quorum_begins_only_if_the_old_one_cannot_return() {
     assert_eq!(with(NodeFacts { runs_supervisor: true, ..lost(3) }), Err(Refusal::Supervised(name(3))));
     assert_eq!(on_first(&[lost(1), lost(2), silent(3)]), Err(Refusal::ThisNode));
     assert!(matches!(on_first(&[broker(4), lost(1), lost(2), silent(3)]), Err(Refusal::NoVote(_))));
+}
+
+#[test]
+fn any_sign_of_life_shows_that_a_given_up_node_has_returned() {
+    let members = [Voter::InQuorum, Voter::Running, Voter::New, Voter::Emptied];
+    let others = [NodeFacts { runs_broker: true, ..lost(3) }, NodeFacts { runs_supervisor: true, ..lost(3) }];
+    for third in members.map(|member| NodeFacts { member, ..lost(3) }).into_iter().chain(others) {
+        assert_eq!(returned(&name(1), &[survivor(), lost(2), third], &[]), [name(3)]);
+    }
+    assert_eq!(returned(&name(1), &[survivor(), lost(2), lost(3)], &[name(2)]), [name(2)]);
+    assert_eq!(returned(&name(1), &[lost(1), lost(2), silent(3)], &[]), [name(1)]);
+    // The kernel of a machine with a dead disk responds too.
+    assert_eq!(returned(&name(1), &[survivor(), NodeFacts { is_up: true, ..lost(2) }], &[]), []);
 }
 
 #[test]

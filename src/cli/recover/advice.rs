@@ -82,25 +82,43 @@ fn quoted(word: &str) -> String {
     }
 }
 
-/// `is_rebuilt`: the topics come from the disks.
+/// What to do with the nodes that are given up. `returned` are those of them that respond.
+pub(super) fn about_lost(lost: &[NodeName], returned: &[NodeName]) -> String {
+    let mut text = format!(
+        "\nThe disks of {} may have the last copy of some data. If such a disk still works, copy its\ndirectories before \
+         you erase the disk or start a broker on it.\n",
+        names(lost)
+    );
+    if !returned.is_empty() {
+        let _ =
+            writeln!(text, "kafka-node responds on {}: run kafka-node why there for the next step.", names(returned));
+    }
+    // Silence is no proof of a loss: the node may still boot, or its service be stopped.
+    let silent: Vec<NodeName> = lost.iter().filter(|node| !returned.contains(node)).cloned().collect();
+    if !silent.is_empty() {
+        let how = "Give a new machine the same name and configuration files.\n\
+                   Then run kafka-node setup and systemctl start --no-block kafka-node on it";
+        let _ = writeln!(text, "Repair or replace {}. {how}.", names(&silent));
+    }
+    text
+}
+
+/// What follows when the quorum is back. `is_rebuilt`: the topics come from the disks.
 pub(super) fn next_steps(config: &Config, lost: &[NodeName], is_rebuilt: bool) -> String {
     let files = config.with_members(None);
     let role = config.quorum();
     let mut text = String::new();
-    if !lost.is_empty() {
-        let how = "the same names and files on empty disks, kafka-node setup, systemctl start --no-block kafka-node";
-        let _ = writeln!(text, "\nReplace {}: {how}.", names(lost));
-    }
     let has_shrunk = role == Role::ZooKeeper || config.is_dynamic(role);
     if has_shrunk && files.nodes_with(role).count() > 1 {
-        text +=
-            "kafka-node apply then gives the other members their votes. Until then the quorum depends on this node.\n";
+        text += "When the other nodes run, kafka-node apply adds them to the quorum. Until then the quorum depends on \
+                 this node.\n";
     }
     if is_rebuilt && config.nodes_with(Role::Kafka).count() > 1 {
         text += "A topic that no backup has gets only the replicas that were found; kafka-node apply replication-factor \
                  adds more.\n";
     }
-    let broker = config.nodes_with(Role::Kafka).find(|node| !lost.contains(&node.name));
+    let own = Some(config.this_node()).filter(|node| node.roles.kafka);
+    let broker = own.or_else(|| config.nodes_with(Role::Kafka).find(|node| !lost.contains(&node.name)));
     let is_short_of_brokers = config.nodes_with(Role::Kafka).any(|node| lost.contains(&node.name));
     if is_short_of_brokers && let Some(listener) = broker.and_then(|node| node.client_listener()) {
         let login = if listener.protocol == "PLAINTEXT" { "" } else { " --command-config ADMIN.properties" };

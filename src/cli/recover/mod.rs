@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::config::Config;
 use crate::model::{BrokerId, NodeName};
+use crate::restore::survey;
 
 use super::Exit;
 use super::common::{block_on, fail, print};
@@ -69,7 +70,12 @@ pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
         let exit = match quorum::bring_back(config, args, &mut lost, &mut fields).await {
             Ok(is_back) => {
                 let exit = partitions::elect(config, args, lost.brokers, &mut fields).await;
-                if is_back && !args.json && !args.dry_run {
+                let gives_advice = !args.json && !args.dry_run;
+                let has_found_loss = is_back || fields["partitions"] != json!([]);
+                if gives_advice && has_found_loss && !lost.nodes.is_empty() {
+                    print(&advice::about_lost(&lost.nodes, &survey::responding(config, &lost.nodes).await));
+                }
+                if gives_advice && is_back {
                     let is_rebuilt = !fields["quorum"]["rebuilt"].is_null();
                     print(&advice::next_steps(config, &lost.nodes, is_rebuilt));
                     retention::report(config, is_rebuilt).await;

@@ -180,7 +180,11 @@ fn verdict(config: &Config, case: &Case) -> String {
     let winner = match &case.choice {
         Choice::Elect(winner) => *winner,
         Choice::Await(brokers) => return format!("no election until {} runs, which may have more", names(brokers)),
-        Choice::NoSurvivor => return "no election: no replica runs; start one, even with an empty disk".to_owned(),
+        Choice::NoSurvivor => {
+            return "no election: no replica runs; start every replica whose disk still works. Only if all their disks are \
+                    gone, start a broker on a new disk: the partition then begins empty"
+                .to_owned();
+        }
     };
     let end = case.partition.running().find(|(broker, _)| *broker == winner).map_or(0, |(_, end)| end.offset);
     let mut text = format!("lost: any records from offset {end} on");
@@ -203,7 +207,10 @@ fn summary(config: &Config, cases: &[Case], outcome: &Outcome) -> String {
     }
     let ids = cases.iter().map(|case| &case.partition.id);
     let (led, left): (Vec<&PartitionId>, Vec<&PartitionId>) = ids.partition(|id| outcome.leaders.contains_key(id));
-    lines.push(format!("{} got a leader; a broker that waited for that starts now", partitions(led.len())));
+    lines.push(format!(
+        "{} got a leader. If a broker was waiting for this election, it starts now",
+        partitions(led.len())
+    ));
     if !left.is_empty() {
         lines.push(format!("still without a leader: {}; run kafka-node recover again to see why", named(left)));
     }

@@ -30,13 +30,14 @@ fn run(bed: &Bed, n: usize, command: &str, succeeds: bool, wanted: &str) -> Stri
     said
 }
 
-/// The first run of `command` on node 1 that succeeds changes nothing. During an election it may refuse.
+/// `command` on node 1 changes nothing. During an election it may refuse, so it is repeated until it succeeds.
 #[track_caller]
 fn has_nothing_to_do(bed: &Bed, command: &str) {
     bed.until(1, command, START, |_| {
         let (is_ok, said) = say(bed, 1, &Vec::from_iter(command.split(' ')));
         println!("{command}: {said}");
-        assert!(!is_ok || said.contains("nothing to do"), "{}", bed.story(1));
+        let has_acted = said.contains("can read the new metadata") || said.contains("got a leader");
+        assert!(!has_acted && (!is_ok || said.contains("nothing to do")), "{}", bed.story(1));
         is_ok
     });
 }
@@ -164,6 +165,9 @@ fn one_of_three_secured_combined_nodes_brings_the_cluster_back() {
 fn one_of_three_nodes_with_zookeeper_brings_the_cluster_back_and_the_others_form_no_second_one() {
     budget::take(6, 240);
     let mut bed = Bed::new("127.0.142", 3, JAVA_11, "[reboot]\nsettle = '1s'\n");
+    // By default, no node reaches the metrics of another.
+    fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+    fs::write(bed.config().with_file_name("conf.d/http.toml"), "http.listen = ''").expect("a drop-in");
     fill(&mut bed, "before");
     assert!(files_in(&backup(&bed, 1)).contains("metadata/snapshot."));
 
@@ -173,14 +177,20 @@ fn one_of_three_nodes_with_zookeeper_brings_the_cluster_back_and_the_others_form
     bed.start(1);
     bed.until(1, "supervised", START, |status| !status.is_null());
     let said = run(&bed, 1, &format!("{BOTH} --yes"), true, "kafka-node apply");
-    println!("{said}");
+    assert!(said.contains("replace kafkanode2, kafkanode3."), "{said}");
     assert_eq!(client(&bed, 1, "after"), format!("{ALL_IS_THERE}, 0 ACLs"));
+    let mistyped = bed.until_printed(1, "recover --lost kafkanode1 --lost kafkanode2 --yes", "kafka-node apply");
+    for advice in ["the last copy", "responds on kafkanode1:", "replace kafkanode2.", "127.0.142.1:9092"] {
+        assert!(mistyped.contains(advice), "no {advice} in {mistyped}");
+    }
 
     [2, 3].into_iter().for_each(|n| bed.start(n));
     for n in [2, 3] {
         bed.until_printed(n, "why", "has begun a new ensemble on kafkanode1");
         assert_eq!(pid_of(&bed.status(n), "zookeeper"), None);
     }
+    let repeated = bed.until_printed(1, &format!("{BOTH} --yes"), "responds on kafkanode2, kafkanode3:");
+    assert!(!repeated.contains("replace"), "{repeated}");
     // The new ensemble is down for a moment, and its only server starts with edited files.
     fs::write(bed.config().with_file_name("conf.d/edit.toml"), "reboot.settle = '2s'").expect("a drop-in");
     stop_all_cleanly(&mut bed, &[1]);

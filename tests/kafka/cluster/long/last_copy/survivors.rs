@@ -57,7 +57,7 @@ pub fn the_fullest_one_leads(bed: &mut Bed, net: &'static str) {
     log.until("still no leader", |seen| seen.leader.is_none());
 
     let (elected, said) = say(bed, 2, &["recover", "--lost", "kafkanode1", "--yes"]);
-    assert!(elected, "{said}");
+    assert!(elected && said.contains("The disks of kafkanode1 may have the last copy"), "{said}");
     log.until("the former order", |seen| seen.replicas == [1, 2, 3].map(BrokerId));
     assert_eq!(log.counts(Some(2)), [200]);
 
