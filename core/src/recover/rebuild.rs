@@ -156,6 +156,8 @@ pub struct Partition {
     pub first: Option<i64>,
     /// More disks have it than the backup says, as during a move.
     pub has_surplus: bool,
+    /// No broker served it, and neither an id nor the backup shows that it belongs to this topic.
+    pub is_doubtful: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -182,7 +184,8 @@ pub enum Refusal {
     WouldOpen(String),
     #[error(
         "these directories differ from a copy that was served later, so they may be of a deleted topic or a former \
-         replica:\n  {}\nOf each pair, move the obsolete one out of its log directory, and fetch new backups",
+         replica:\n  {}\nBut if the brokers have run with an outdated ZooKeeper, they may be the real ones. Of each \
+         pair, move the obsolete one out of its log directory and keep it; then fetch new backups",
         .0.join("\n  ")
     )]
     Rivals(Vec<String>),
@@ -348,6 +351,8 @@ fn topic(
         let holders = found.get(&index);
         let Some(mut made) = partition(facts, index, holders, assigned, most_replicas, &barred) else { continue };
         if let Some(fullest) = holders.and_then(|holders| holders.get(&made.fullest)) {
+            let is_assigned = assigned.is_some_and(|brokers| brokers.contains(&made.fullest));
+            made.is_doubtful = fullest.served == Served::No && fullest.topic_id.is_none() && !is_assigned;
             made.first = if is_tiered { fullest.first_remote.or(fullest.first) } else { fullest.first };
         }
         partitions.push(made);
@@ -397,7 +402,8 @@ fn require_no_rivals(facts: &Facts<'_>, found: &BTreeMap<&str, Found<'_>>, topic
         for (index, partition) in (0..).zip(partitions) {
             let holders = found.get(name.as_str()).and_then(|found| found.get(&index));
             if let Some(rivals) = holders.and_then(|holders| leftovers::rivals(holders, partition.fullest)) {
-                let [later, idle] = rivals.map(|broker| node_name(facts, broker));
+                let end = |broker| partition.copies.get(&broker).map_or(0, |end| end.offset);
+                let [later, idle] = rivals.map(|it| format!("{} (up to offset {})", node_name(facts, it), end(it)));
                 pairs.push(format!("{name}-{index} on {idle}; it was served later on {later}"));
             }
         }
@@ -455,6 +461,7 @@ fn partition(
         is_on_disk: holders.is_some(),
         copies: holders.into_iter().flatten().map(|(broker, replica)| (*broker, replica.end)).collect(),
         first: None,
+        is_doubtful: false,
     })
 }
 

@@ -311,7 +311,7 @@ fn a_forgotten_directory_is_named_and_becomes_no_replica() {
         assert!(matches!(rebuilt("", former, &disks), Err(Refusal::Rivals { .. })));
     }
     let added = orders("", &fresh, &[live.clone(), (2, without_id(1, 0, 300, Served::No))]);
-    assert_eq!(added.partitions.len(), 2);
+    assert_eq!(Vec::from_iter(added.partitions.iter().map(|it| it.is_doubtful)), [false, true]);
     let was_down = (2, without_id(0, 1, 300, Served::Until(5)));
     assert!(matches!(rebuilt("", &none, &[live, was_down]), Err(Refusal::Rivals { .. })));
 }

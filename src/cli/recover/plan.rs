@@ -114,6 +114,12 @@ pub(super) fn of_disks(
     if let Some(risk) = &rebuilt.risk {
         let _ = writeln!(text, "KAFKA MAY DELETE RECORDS IN TIERED STORAGE (--risk-tiered): {risk}.");
     }
+    let doubtful = partitions_of(rebuilt, |it| it.is_doubtful);
+    if !doubtful.is_empty() {
+        text += "No broker served these any more, and they will be served again. If one is of a deleted topic, first \
+                 move it out of its log directory:\n";
+        text += &limited(doubtful.iter().map(|id| format!("  {}\n", partition_name(id))).collect(), shows_details);
+    }
     let moving = partitions_of(rebuilt, |it| it.has_surplus);
     if !moving.is_empty() {
         let _ = writeln!(
@@ -264,6 +270,7 @@ pub(super) fn json_of(situation: &Situation, beginning: &Beginning, rebuilt: Opt
             "tiered": names_of(rebuilt, |it| it.is_tiered),
             "choices": Vec::from_iter(differing(rebuilt).iter().map(choice)),
             "leftovers": Vec::from_iter(rebuilt.leftovers.iter().map(leftover)),
+            "doubtful": Vec::from_iter(partitions_of(rebuilt, |it| it.is_doubtful).iter().map(partition_name)),
             "settings_unknown": names_of(rebuilt, |it| retention::is_unknown(&it.settings)),
             "retention_held": names_of(rebuilt, |it| !retention::restorable(&it.settings).is_empty()),
         })
