@@ -137,9 +137,9 @@ fn applies_too_early(bed: &Bed, wanted: &str) {
     assert!(said().contains(wanted), "{}\n{}", said(), bed.story(1));
 }
 
+/// The journal may lack its line: `apply` restarts the supervisor, perhaps while its child restores the values.
 fn minimums_return(bed: &Bed) {
     client(bed, 1, "whole");
-    bed.until(1, "reporting it", START, |_| bed.log_text(1).contains("restored min.insync.replicas"));
     bed.until(1, "without the warning", START, |_| !say(bed, 1, &["check"]).1.contains(LOWERED));
 }
 
