@@ -32,6 +32,7 @@ pub mod report;
 pub mod runtime;
 pub mod security;
 pub mod setup;
+pub mod space;
 pub mod start_guard;
 pub mod takeover;
 pub(crate) mod trial;

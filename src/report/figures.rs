@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use crate::jvm::hsperf;
 use crate::machine::background::spawn_blocking;
 use crate::machine::process_counters::Stat;
-use crate::model::{ChangeSeen, Partitions, SafetyMessage, UpgradeSeen};
+use crate::model::{ChangeSeen, DiskUse, Partitions, SafetyMessage, UpgradeSeen};
 
 /// How long an answer waits for the measurement.
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);
@@ -60,6 +60,10 @@ pub struct Figures {
     /// The change of `kafka-node apply` that is in progress; null if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<ChangeSeen>,
+    /// Each file system once, with its forecast.
+    pub space: Vec<DiskUse>,
+    /// The quota of the brake for producers, in bytes a second; null while it is off.
+    pub brake: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -404,6 +404,7 @@ mod tests {
             figures: Figures { disks, happened, ..Figures::default() },
             troubles: Vec::new(),
             losses: Vec::new(),
+            shortages: Vec::new(),
             watchdog: WatchdogReport { off: Some(off), exhausted: vec![text.to_owned()], ..WatchdogReport::default() },
         }
     }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::logs::Trouble;
-use crate::model::{BrokerReadiness, Moment, Notice, Priority, Role};
+use crate::model::{BrokerReadiness, Moment, Notice, Priority, Role, Shortage};
 use crate::supervisor::{NodeView, ServiceView};
 
 use super::figures::Figures;
@@ -39,6 +39,9 @@ pub struct StatusReport {
     /// The records that the broker has lost in the last 24 hours, by kind; omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LossReport>,
+    /// What runs out on this node; omitted if nothing does.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shortages: Vec<Shortage>,
 }
 
 /// Since when each service waits for each reason, by the reason's code.
@@ -246,6 +249,7 @@ impl StatusReport {
             troubles,
             watchdog,
             losses: Vec::new(),
+            shortages: Vec::new(),
         }
     }
 }

@@ -27,6 +27,7 @@ const FOLDERS: &[&str] = &[
     "cluster/preconditions",
     "cluster/safety",
     "jvm",
+    "space",
     "report",
     "preflight",
     "workflow",

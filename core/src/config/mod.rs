@@ -73,9 +73,9 @@ pub use secret_files::{Content, SecretFile, Secrets, fill as fill_secrets, unrea
 pub use this_node::local_addresses;
 pub use trial::{TRIAL_DROP_IN, TrialCluster};
 pub use valid::{
-    CONTROLLERS, Config, ConfigWarning, ControllerConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice, JvmOption,
-    KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig, StopConfig,
-    WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
+    CONTROLLERS, Config, ConfigWarning, ControllerConfig, DisksConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice,
+    JvmOption, KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig,
+    StopConfig, WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

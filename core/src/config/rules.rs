@@ -53,6 +53,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
         security: tables.security,
         readiness: tables.readiness.level,
         watchdog: tables.watchdog,
+        disks: tables.disks,
         stop: tables.stop,
         reboot: tables.reboot,
         log: tables.log,

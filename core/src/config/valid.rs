@@ -33,6 +33,7 @@ pub(super) struct Tables {
     pub security: SecurityConfig,
     pub readiness: Readiness,
     pub watchdog: WatchdogConfig,
+    pub disks: DisksConfig,
     pub stop: StopConfig,
     pub reboot: RebootConfig,
     pub setup: SetupConfig,
@@ -134,6 +135,7 @@ pub struct Config {
     /// `[readiness] level`.
     pub readiness: ReadinessLevel,
     pub watchdog: WatchdogConfig,
+    pub disks: DisksConfig,
     pub stop: StopConfig,
     pub reboot: RebootConfig,
     pub setup: SetupConfig,
@@ -408,6 +410,12 @@ pub struct WatchdogConfig {
     pub budget: u32,
     #[serde(deserialize_with = "notation::span::<MINUTE, { 24 * HOUR }, _>")]
     pub budget_period: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DisksConfig {
+    pub brake: bool,
 }
 
 /// `[stop] gate`: when a stop waits until it is safe for the cluster.

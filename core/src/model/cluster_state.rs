@@ -5,7 +5,10 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{ChangeSeen, NodeName, PortClients, Role, SafetyMessage, SessionId, UpgradeSeen, WatchdogOff};
+use super::{
+    BrakeFacts, ChangeSeen, DiskUse, NodeName, PortClients, Role, SafetyMessage, SessionId, Shortage, UpgradeSeen,
+    WatchdogOff,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -55,7 +58,7 @@ pub struct Presence {
     pub facts: Option<Box<NodeFacts>>,
 }
 
-/// What a node publishes for people, and for the commands that they run. No supervisor decides by it.
+/// What a node publishes for people, and for the commands that they run. Supervisors decide only by `brake`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -84,6 +87,13 @@ pub struct NodeFacts {
     /// The same for the first known problem in the log of a running JVM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<(String, String)>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disks: Vec<DiskUse>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shortages: Vec<Shortage>,
+    /// `None` at rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub brake: Option<BrakeFacts>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_at: Option<i64>,

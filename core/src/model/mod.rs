@@ -42,6 +42,7 @@ mod port_clients;
 mod reason;
 pub mod released_texts;
 pub mod settings;
+mod shortage;
 mod size;
 mod switches;
 mod time;
@@ -73,6 +74,7 @@ pub use outcome::{
 pub use partition::{PartitionId, PartitionSeen};
 pub use port_clients::{Accepted, PortClient, PortClients};
 pub use reason::{Drain, WaitReason};
+pub use shortage::{BrakeFacts, DiskUse, Reserve, Shortage};
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};

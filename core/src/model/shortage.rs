@@ -1,0 +1,69 @@
+//! What runs out on a node, as its supervisor tells people and the other nodes.
+
+use serde::{Deserialize, Serialize};
+
+/// A warning that blocks nothing, and changes no exit code. Its sentence does not name the node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Shortage {
+    pub code: String,
+    pub text: String,
+    pub remedy: String,
+}
+
+impl Shortage {
+    pub const DISK_FILLS: &str = "disk-fills";
+    pub const DISK_FULL: &str = "disk-full";
+    pub const DISK_INODES: &str = "disk-inodes";
+    pub const RESERVE_RELEASED: &str = "reserve-released";
+    /// It is about the whole cluster, so several nodes may report it.
+    pub const BRAKE_ON: &str = "brake-on";
+    pub const BRAKE_LEAKS: &str = "brake-leaks";
+    /// The brake is needed, but is switched off or cannot be set.
+    pub const BRAKE_UNUSED: &str = "brake-unused";
+    pub const HEAP_FULL: &str = "heap-full";
+
+    pub fn new(code: &str, text: impl Into<String>, remedy: impl Into<String>) -> Shortage {
+        Shortage { code: code.to_owned(), text: text.into(), remedy: remedy.into() }
+    }
+}
+
+/// One file system with data of a broker or a quorum member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DiskUse {
+    /// The data directories on it. The first one names the disk.
+    pub paths: Vec<String>,
+    pub size: u64,
+    /// Without the reserve. A presence rounds it down to a hundredth of the size.
+    pub free: u64,
+    /// `None` if the file system has no such limit.
+    pub free_inodes_percent: Option<u8>,
+    /// Until space or inodes run out; `None` if the disk does not fill.
+    pub seconds_left: Option<u64>,
+    pub reserve: Reserve,
+}
+
+/// The file that keeps room for a start on a full disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase", tag = "state", content = "bytes")]
+pub enum Reserve {
+    /// It is switched off, or the disk has never had the room.
+    #[default]
+    Missing,
+    Kept(u64),
+    /// An operator has released it. It returns with this size when there is room.
+    Released(u64),
+}
+
+/// A node's part in the brake for producers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrakeFacts {
+    /// The cluster must not count on this node's replicas: one of its disks may soon be full.
+    pub is_tight: bool,
+    /// The highest quota that its disks bear, in bytes a second.
+    pub demand: Option<u64>,
+    /// The quota that it has last seen in force.
+    pub quota: Option<u64>,
+}

@@ -1,0 +1,3 @@
+//! Disks that fill.
+
+pub use kafka_node_core::space::quotas;
