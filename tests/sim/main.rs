@@ -54,6 +54,7 @@
 //! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
 //! - No disk has records; `disks.rs` has a world in which disks are emptied and restored.
+//! - No disk fills; `space.rs` has that.
 //! - The quorum is static; `voters.rs` has a small world with a dynamic one.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
@@ -92,6 +93,7 @@ mod requests;
 mod schedule;
 mod settings;
 mod sites;
+mod space;
 mod stages;
 mod store;
 mod supervisors;

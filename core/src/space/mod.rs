@@ -1,3 +1,11 @@
-//! Decides about disks that fill: the `quotas` that slow the producers.
+//! Decides about disks that fill. Start at `watch`.
 
+mod demand;
+pub mod disk;
+mod growth;
+pub mod look;
 pub mod quotas;
+pub mod reminders;
+mod trend;
+mod warnings;
+pub mod watch;

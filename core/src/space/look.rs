@@ -1,0 +1,90 @@
+//! What a node reads from the cluster while a disk is in danger or the brake is on, and whether the cluster can spare a
+//! disk.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{BrakeFacts, BrokerId, PartitionId};
+
+use super::disk::Sample;
+use super::quotas::{self, Brake, Quotas};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Look {
+    pub quotas: Result<QuotasSeen, String>,
+    /// The other nodes whose supervisor is online; `None` if that is unknown.
+    pub peers: Option<BTreeMap<BrokerId, BrakeFacts>>,
+    /// Those of this node's broker; `None` if they were not requested, or it does not respond.
+    pub replicas: Option<Vec<Replica>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuotasSeen {
+    pub brake: Brake,
+    /// A change was interrupted, or a tool has restored a quota.
+    pub is_incomplete: bool,
+    /// Some users and client ids whose quota the brake leaves alone.
+    pub unheld: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Replica {
+    pub partition: PartitionId,
+    pub directory: String,
+    pub bytes: u64,
+    pub in_sync: Vec<BrokerId>,
+    /// With fewer in-sync replicas the partition refuses writes.
+    pub needed: usize,
+}
+
+/// This node's place in the cluster.
+#[derive(Clone, Debug)]
+pub struct Place {
+    pub broker: BrokerId,
+    /// The nodes with a quorum member.
+    pub voters: Vec<BrokerId>,
+}
+
+/// Whether the cluster can do without a disk, together with the tight disks of the other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    Spare,
+    /// That depends on a node that tells nothing.
+    Unknown,
+    Needed,
+}
+
+impl QuotasSeen {
+    pub fn of(quotas: &Quotas) -> QuotasSeen {
+        let brake = Brake::of(quotas);
+        let unheld = brake.rate().map(|rate| quotas::unheld(quotas, rate)).unwrap_or_default();
+        QuotasSeen {
+            brake,
+            is_incomplete: brake.rate().is_some() && !quotas::steps(quotas, brake, 0).is_empty(),
+            unheld: unheld.iter().take(3).map(ToString::to_string).collect(),
+        }
+    }
+}
+
+impl Look {
+    pub(super) fn replicas_on(&self, disk: &Sample) -> Option<Vec<&Replica>> {
+        Some(self.replicas.as_ref()?.iter().filter(|it| disk.paths.contains(&it.directory)).collect())
+    }
+
+    pub(super) fn need(&self, place: &Place, disk: &Sample, replicas: &[&Replica]) -> Need {
+        let is_enough = |counts_silent: bool| {
+            let peer = |broker| self.peers.as_ref().and_then(|peers| peers.get(&broker));
+            let lasts =
+                |broker: BrokerId| broker != place.broker && peer(broker).map_or(counts_silent, |it| !it.is_tight);
+            let lasting = |brokers: &[BrokerId]| brokers.iter().filter(|broker| lasts(**broker)).count();
+            let has_quorum = !disk.has_vote || lasting(&place.voters) * 2 > place.voters.len();
+            has_quorum && replicas.iter().all(|it| lasting(&it.in_sync) >= it.needed)
+        };
+        match (is_enough(false), is_enough(true)) {
+            (true, _) => Need::Spare,
+            (false, true) => Need::Unknown,
+            (false, false) => Need::Needed,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The sentences about disks that fill, and about the brake.
+
+use std::time::Duration;
+
+use crate::model::{MIB, Shortage, Span, size};
+
+use super::disk::Disk;
+use super::growth::Cause;
+use super::quotas::Rate;
+
+const MAKE_ROOM: &str = "kafka-node disks shows what uses the space; shorten a retention, or add a disk";
+const OTHER_FILES: &str = "find them with du -x, and move or delete them; kafka-node disks shows Kafka's share";
+const RESCUE: &str = "if Kafka does not start, run kafka-node disks rescue on each node whose disk is full";
+
+/// `has_demand`: the producers would fill the disk without the brake.
+pub(super) fn of_disk(disk: &Disk, has_demand: bool, is_broker_ready: bool) -> Vec<Shortage> {
+    let name = format!("the disk of {}", disk.name());
+    let mut all = Vec::new();
+    let left = disk.bytes.time_left();
+    if disk.is_nearly_full() || left.is_some() || (has_demand && disk.may_be_held()) {
+        let code = if disk.is_nearly_full() { Shortage::DISK_FULL } else { Shortage::DISK_FILLS };
+        let end = left.filter(|left| !left.is_zero()).map(|left| format!(", and is full in about {}", about(left)));
+        let (cause, remedy) = cause(disk);
+        let room = format!("{} of {} free", size(disk.sample.free), size(disk.sample.size));
+        let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.is_released();
+        let text = format!("{name} has {room}{}{cause}", end.unwrap_or_default());
+        all.push(Shortage::new(code, text, if is_down { RESCUE } else { remedy }));
+    }
+    if disk.has_few_inodes() || disk.inodes.time_left().is_some() {
+        let end = disk.inodes.time_left().map(|left| format!(", which lasts about {}", about(left)));
+        let text = format!("{name} can store {} more files{}", disk.sample.free_inodes, end.unwrap_or_default());
+        let remedy = "du --inodes -x shows where the files are; a topic with small segments needs a higher \
+                      segment.bytes or segment.ms";
+        all.push(Shortage::new(Shortage::DISK_INODES, text, remedy));
+    }
+    if disk.is_released() {
+        let text = format!("{name} has no reserve until there is room");
+        all.push(Shortage::new(Shortage::RESERVE_RELEASED, text, MAKE_ROOM));
+    }
+    all
+}
+
+pub(super) fn brake_on(quota: Rate) -> Shortage {
+    let text = format!(
+        "kafka-node slows the producers, so that no disk gets full: each client may send {} to each broker",
+        per_second(quota.bytes())
+    );
+    Shortage::new(Shortage::BRAKE_ON, text, "the brake ends when there is room; kafka-node disks shows what to shorten")
+}
+
+pub(super) fn switched_off(disk: &Disk) -> Shortage {
+    let text = format!("kafka-node would slow the producers for the disk of {}, but the brake is off", disk.name());
+    let remedy = "stop the producers; or switch on [disks] brake and the watchdog (kafka-node watchdog on)";
+    Shortage::new(Shortage::BRAKE_UNUSED, text, remedy)
+}
+
+pub(super) fn failed(disk: &Disk, failure: &str) -> Shortage {
+    let text = format!("kafka-node cannot slow the producers for the disk of {}: {failure}", disk.name());
+    Shortage::new(Shortage::BRAKE_UNUSED, text, "stop the producers; kafka-node disks shows their topics")
+}
+
+pub(super) fn leaks(disk: &Disk, leak: f64, unheld: &[String]) -> Shortage {
+    let topics = match disk.growth.cause() {
+        Cause::Topics(topics) => format!(" of {}", Vec::from_iter(topics.into_iter().map(|it| it.0)).join(", ")),
+        Cause::Unknown | Cause::OtherFiles => String::new(),
+    };
+    let text = format!(
+        "the brake cannot hold the producers{topics}: they still write {}, which fills the disk of {} in about {}",
+        per_second(leak as u64),
+        disk.name(),
+        about(disk.lasts_at(leak))
+    );
+    let remedy = match unheld {
+        [] => "stop them, or make room; Kafka accepts one request on each new connection, and all of a client \
+               without a client.id"
+            .to_owned(),
+        _ => format!("stop them, or lower the quota that was set meanwhile for {}", unheld.join(", ")),
+    };
+    Shortage::new(Shortage::BRAKE_LEAKS, text, remedy)
+}
+
+/// The end of the sentence, and the remedy.
+fn cause(disk: &Disk) -> (String, &'static str) {
+    let list = |topics: Vec<(String, u64)>, unit: fn(u64) -> String| {
+        Vec::from_iter(topics.into_iter().map(|(topic, bytes)| format!("{topic} ({})", unit(bytes)))).join(", ")
+    };
+    let used = disk.sample.size.saturating_sub(disk.sample.free);
+    match (disk.growth.cause(), disk.growth.largest()) {
+        (Cause::Topics(topics), _) => (format!("; topics that grow: {}", list(topics, per_second)), MAKE_ROOM),
+        (Cause::OtherFiles, _) => ("; what grows is other files, not the topics".to_owned(), OTHER_FILES),
+        (Cause::Unknown, Some((bytes, _))) if bytes < used / 2 => {
+            (format!("; other files take most of it, the topics {}", size(bytes)), OTHER_FILES)
+        }
+        (Cause::Unknown, Some((_, topics))) => (format!("; largest topics: {}", list(topics, size)), MAKE_ROOM),
+        (Cause::Unknown, None) => (String::new(), MAKE_ROOM),
+    }
+}
+
+fn per_second(bytes: u64) -> String {
+    if bytes < MIB { format!("{} kB/s", bytes / 1024) } else { format!("{:.1} MB/s", bytes as f64 / MIB as f64) }
+}
+
+fn about(left: Duration) -> String {
+    match left.as_secs() {
+        0..120 => Span(left).to_string(),
+        seconds @ 120..7200 => format!("{} minutes", seconds / 60),
+        seconds => format!("{} hours", seconds / 3600),
+    }
+}

@@ -1,0 +1,301 @@
+//! One supervisor's watch over its disks: when to look at the cluster, and how to change the brake.
+//!
+//! No node leads. Each lowers the quota for its own disks, and publishes its demand. Any node raises or lifts the quota
+//! as far as all demands allow, so the brake also ends if the node that has set it never returns.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{BrakeFacts, DiskUse, Moment, Shortage};
+
+use super::demand::{CALM, Demand};
+use super::disk::{Disk, Sample};
+use super::growth::Growth;
+use super::look::{Look, Need, Place, QuotasSeen};
+use super::quotas::{self, Brake, Changes, Quotas, Rate};
+use super::warnings;
+
+/// The time between two looks in danger, while another node brakes, and for a warning.
+const HASTY: Duration = Duration::from_secs(1);
+const ATTENTIVE: Duration = Duration::from_secs(7);
+const LEISURELY: Duration = Duration::from_secs(60);
+/// The quota rises only after this long: another node's demand may be on its way.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The same if the demands cannot be read.
+const BLIND_PATIENCE: Duration = Duration::from_secs(120);
+/// The saved quotas outlast any request that another node has decided on before the brake was lifted.
+const CLEAN_AFTER: Duration = Duration::from_secs(20);
+/// A rescued broker keeps the brake on for this long while it starts.
+const START_LIMIT: Duration = Duration::from_secs(600);
+/// So many looks after a broker's start try to find a brake from before.
+const TRIES: u8 = 5;
+
+/// The world of a [`Watch`]: a machine and its cluster, or their model.
+pub trait Site {
+    fn now(&self) -> Moment;
+    fn sample(&mut self) -> Vec<Sample>;
+    /// Without `replicas`, it also leaves out the peers unless it finds a brake.
+    fn look(&mut self, replicas: bool) -> Look;
+    fn change(&mut self, change: Change) -> Result<(), String>;
+    /// Passes the findings to people and the other nodes.
+    fn publish(&mut self, findings: Findings);
+}
+
+/// What the supervisor knows.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances {
+    pub is_broker_ready: bool,
+    /// Neither `[disks] brake` nor the watchdog is off.
+    pub may_brake: bool,
+    /// The shared state shows a brake.
+    pub hears_of_brake: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub from: Brake,
+    pub to: Brake,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    pub disks: Vec<DiskUse>,
+    pub shortages: Vec<Shortage>,
+    pub brake: BrakeFacts,
+    /// How often a nearly full disk has got room.
+    pub rooms_made: u32,
+}
+
+#[derive(Debug)]
+pub struct Watch {
+    place: Place,
+    disks: Vec<Watched>,
+    circumstances: Circumstances,
+    quotas: QuotasSeen,
+    /// Since when `quotas.brake` is as it is, and since when all demands allow more.
+    quotas_since: Moment,
+    too_low_since: Option<Moment>,
+    /// Why the last request for the quotas has failed.
+    failure: Option<String>,
+    last_look: Option<Moment>,
+    tries_left: u8,
+    /// The disks were not judged since the broker became ready.
+    is_new: bool,
+    /// Since when the broker is not ready on a disk whose reserve is released.
+    rescued_since: Option<Moment>,
+    rooms_made: u32,
+}
+
+#[derive(Debug)]
+struct Watched {
+    disk: Disk,
+    demand: Option<Demand>,
+    /// An operator's rescue overrides the switch until then.
+    ordered_until: Moment,
+}
+
+impl Change {
+    /// The requests for the `quotas` as they are now; none if another node has changed the brake meanwhile.
+    pub fn steps(self, quotas: &Quotas, clock: u64) -> Vec<Changes> {
+        if Brake::of(quotas) == self.from { quotas::steps(quotas, self.to, clock) } else { Vec::new() }
+    }
+}
+
+impl Watch {
+    pub fn new(place: Place) -> Watch {
+        Watch {
+            place,
+            disks: Vec::new(),
+            circumstances: Circumstances::default(),
+            quotas: QuotasSeen::default(),
+            quotas_since: Moment::ZERO,
+            too_low_since: None,
+            failure: None,
+            last_look: None,
+            tries_left: TRIES,
+            is_new: true,
+            rescued_since: None,
+            rooms_made: 0,
+        }
+    }
+
+    /// Does what is due. Returns the pause before the next round, if that cannot wait for the supervisor's tick.
+    pub fn round(&mut self, circumstances: Circumstances, site: &mut impl Site) -> Option<Duration> {
+        self.circumstances = circumstances;
+        let samples = site.sample();
+        self.add(site.now(), samples);
+        // The other nodes need to know of a tight disk before they decide.
+        site.publish(self.findings(site.now()));
+        let interval = self.interval()?;
+        if self.last_look.is_none_or(|last| site.now().since(last) >= interval) {
+            let look = site.look(self.disks.iter().any(|it| self.is_of_interest(it)));
+            if let Some(change) = self.decide(site.now(), &look) {
+                self.failure = site.change(change).err();
+            }
+            site.publish(self.findings(site.now()));
+        }
+        self.interval().filter(|interval| *interval == HASTY)
+    }
+
+    fn add(&mut self, now: Moment, samples: Vec<Sample>) {
+        let mut before = std::mem::take(&mut self.disks);
+        for sample in samples {
+            let known = before.iter().position(|it| it.disk.sample.paths == sample.paths);
+            let new = || Watched { disk: Disk::new(), demand: None, ordered_until: Moment::ZERO };
+            let mut watched = known.map_or_else(new, |index| before.swap_remove(index));
+            let disk = &mut watched.disk;
+            let lacked_bytes = disk.is_nearly_full();
+            let lacked_inodes = disk.has_few_inodes();
+            disk.add(now, sample, self.quotas.brake.rate().is_some());
+            if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
+                self.rooms_made = self.rooms_made.wrapping_add(1);
+            }
+            if disk.is_released() {
+                watched.ordered_until = now + CALM;
+            }
+            if !self.circumstances.is_broker_ready {
+                watched.demand = None;
+            }
+            if !self.circumstances.is_broker_ready || !self.is_of_interest(&watched) {
+                watched.disk.growth = Growth::default();
+            }
+            self.disks.push(watched);
+        }
+        if !self.circumstances.is_broker_ready {
+            self.quotas = QuotasSeen::default();
+            self.last_look = None;
+            self.tries_left = TRIES;
+            self.is_new = true;
+        }
+        let is_rescued = self.is_new && self.disks.iter().any(|it| it.disk.is_released() && it.disk.is_in_margin());
+        self.rescued_since = is_rescued.then(|| self.rescued_since.unwrap_or(now));
+    }
+
+    fn is_of_interest(&self, Watched { disk, demand, .. }: &Watched) -> bool {
+        let is_named = disk.is_nearly_full() || disk.bytes.time_left().is_some();
+        demand.is_some() || disk.is_tight() || is_named || self.inherits()
+    }
+
+    /// A brake that was on before may be for any disk, so each begins with a demand.
+    fn inherits(&self) -> bool {
+        self.is_new && self.quotas.brake.rate().is_some()
+    }
+
+    /// The time between two looks; `None` at rest.
+    fn interval(&self) -> Option<Duration> {
+        if !self.circumstances.is_broker_ready {
+            return None;
+        }
+        let of_disks =
+            self.disks.iter().filter(|it| self.is_of_interest(it)).map(|Watched { disk, demand, .. }| {
+                let is_close = disk.lasts_at(disk.bytes.rate()) < Duration::from_secs(300);
+                if disk.is_urgent() && is_close {
+                    HASTY
+                } else if demand.is_some() || disk.is_urgent() || !disk.growth.is_measured() {
+                    HASTY * 3
+                } else {
+                    LEISURELY
+                }
+            });
+        let is_braked = self.quotas.brake != Brake::Off || self.circumstances.hears_of_brake;
+        let of_brake = if is_braked { Some(ATTENTIVE) } else { (self.tries_left > 0).then_some(LEISURELY / 2) };
+        of_disks.chain(of_brake).min()
+    }
+
+    fn decide(&mut self, now: Moment, look: &Look) -> Option<Change> {
+        self.last_look = Some(now);
+        self.failure = look.quotas.as_ref().err().cloned();
+        self.tries_left = if look.quotas.is_ok() { 0 } else { self.tries_left.saturating_sub(1) };
+        if let Ok(quotas) = &look.quotas {
+            if quotas.brake != self.quotas.brake {
+                self.quotas_since = now;
+                self.too_low_since = None;
+            }
+            self.quotas = quotas.clone();
+        }
+        self.judge_disks(now, look);
+        let from = look.quotas.as_ref().ok()?.brake;
+        self.is_new &= look.replicas.is_none() && self.inherits();
+        let to = self.target(now, look);
+        (to != from || (self.quotas.is_incomplete && self.demand(now).is_some())).then_some(Change { from, to })
+    }
+
+    fn judge_disks(&mut self, now: Moment, look: &Look) {
+        let quota = self.quotas.brake.rate();
+        for Watched { disk, demand, .. } in &mut self.disks {
+            let Some(replicas) = look.replicas_on(&disk.sample) else {
+                // Without sizes a demand stays as it is, but not on a disk with room.
+                demand.take_if(|it| it.is_outdated(now) && !disk.may_be_held());
+                continue;
+            };
+            disk.growth.add(now, disk.sample.free, self.place.broker, &replicas);
+            let need = look.need(&self.place, &disk.sample, &replicas);
+            let is_inherited = self.is_new && !replicas.is_empty();
+            *demand = match (*demand, quota) {
+                (Some(demand), Some(quota)) => demand.next(now, disk, need, (quota, self.quotas_since)),
+                (None, Some(quota))
+                    if is_inherited || (disk.is_released() && disk.is_in_margin() && need == Need::Needed) =>
+                {
+                    Some(Demand::at(now, quota))
+                }
+                // This node's first value must not skip halvings.
+                (None, Some(quota)) => Demand::begin(now, disk, need).map(|it| it.at_least(quota)),
+                // A demand that is not in force must not run ahead of the quota.
+                (Some(_) | None, None) => Demand::begin(now, disk, need),
+            };
+        }
+    }
+
+    fn target(&mut self, now: Moment, look: &Look) -> Brake {
+        let own = self.demand(now);
+        let Brake::On(quota) = self.quotas.brake else {
+            let is_old = now.since(self.quotas_since) >= CLEAN_AFTER;
+            return own.map_or(if is_old { Brake::Off } else { self.quotas.brake }, Brake::On);
+        };
+        let of_peers = look.peers.iter().flatten().filter_map(|(_, peer)| peer.demand).map(Rate::up_to);
+        let allowed = of_peers.chain(own).min();
+        if allowed.is_some_and(|allowed| allowed <= quota) {
+            self.too_low_since = None;
+            return Brake::On(own.map_or(quota, |own| own.min(quota)));
+        }
+        let patience = if look.peers.is_some() && !self.is_new { PATIENCE } else { BLIND_PATIENCE };
+        if now.since(*self.too_low_since.get_or_insert(now)) < patience {
+            return Brake::On(quota);
+        }
+        allowed.map_or(Brake::Lifted, Brake::On)
+    }
+
+    fn may_brake_for(&self, now: Moment, watched: &Watched) -> bool {
+        self.circumstances.may_brake || now < watched.ordered_until
+    }
+
+    fn demand(&self, now: Moment) -> Option<Rate> {
+        self.disks.iter().filter(|it| self.may_brake_for(now, it)).filter_map(|it| Some(it.demand?.rate)).min()
+    }
+
+    fn findings(&self, now: Moment) -> Findings {
+        let quota = self.quotas.brake.rate();
+        let mut shortages = Vec::from_iter(quota.map(warnings::brake_on));
+        for watched @ Watched { disk, demand, .. } in &self.disks {
+            shortages.extend(warnings::of_disk(disk, demand.is_some(), self.circumstances.is_broker_ready));
+            let Some(demand) = demand else { continue };
+            if !self.may_brake_for(now, watched) {
+                shortages.extend(quota.is_none().then(|| warnings::switched_off(disk)));
+            } else if let Some(failure) = self.failure.as_ref().filter(|_| quota.is_none_or(|it| it > demand.rate)) {
+                shortages.push(warnings::failed(disk, failure));
+            } else if let Some(leak) = demand.leak(now, disk) {
+                shortages.push(warnings::leaks(disk, leak, &self.quotas.unheld));
+            }
+        }
+        let is_starting = self.rescued_since.is_some_and(|since| now.since(since) < START_LIMIT);
+        let is_tight = |it: &Watched| it.disk.is_tight() || (it.demand.is_some() && it.disk.may_be_held());
+        let brake = BrakeFacts {
+            is_tight: self.disks.iter().any(is_tight),
+            demand: self.demand(now).or(is_starting.then_some(Rate::CRAWL)).map(Rate::bytes),
+            quota: quota.map(Rate::bytes),
+        };
+        let disks = self.disks.iter().map(|it| it.disk.usage()).collect();
+        Findings { disks, shortages, brake, rooms_made: self.rooms_made }
+    }
+}
