@@ -1,5 +1,5 @@
 //! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in
-//! `/tmp`. The hang detection (`runtime::probes`) and `report::figures` use them.
+//! `/tmp`. The hang detection (`runtime::probes`), `runtime::heap` and `report::figures` use them.
 //!
 //! Every user can write to `/tmp`, so a file name there proves nothing. The directory and the file must belong to the
 //! supervisor's user or to the user of that process. The reader does not follow links and reads regular files only. A
@@ -38,6 +38,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
 
+use kafka_node_core::report::heap::HeapSample;
 use nix::fcntl::OFlag;
 use nix::unistd::geteuid;
 
@@ -55,6 +56,20 @@ const FILE_CAP: u64 = 1 << 20;
 /// still be that of an earlier JVM. If counters decrease, they belong to a different JVM: the clock of one JVM never
 /// goes back.
 pub fn read(tmp: &Path, pid: i32) -> Option<JvmCounters> {
+    find(tmp, pid, parse)
+}
+
+/// As [`read`], for the heap.
+pub(crate) fn read_heap(tmp: &Path, pid: i32) -> Option<HeapSample> {
+    find(tmp, pid, |bytes| {
+        let readings = readings(bytes)?;
+        let JvmCounters { heap_used, heap_max, collections, .. } = readings.counters()?;
+        let [young, ..] = readings.collectors;
+        Some(HeapSample { used: heap_used, max: heap_max, old_collections: collections - young.invocations })
+    })
+}
+
+fn find<T>(tmp: &Path, pid: i32, parse: fn(&[u8]) -> Option<T>) -> Option<T> {
     let owners = owners(pid);
     let has_trusted_owner = |metadata: &fs::Metadata| owners.contains(&Some(metadata.uid()));
     let name = pid.to_string();
@@ -112,6 +127,10 @@ const MOST: usize = 4;
 /// is not set), or if the clock frequency is missing. If one entry exceeds its bounds, the whole file is rejected: a
 /// sum without one of its parts would jump when that part returns.
 pub fn parse(bytes: &[u8]) -> Option<JvmCounters> {
+    readings(bytes)?.counters()
+}
+
+fn readings(bytes: &[u8]) -> Option<Readings> {
     let &[m0, m1, m2, m3, ORDER, MAJOR, _minor, 1..=u8::MAX, ..] = bytes else { return None };
     if [m0, m1, m2, m3] != MAGIC || bytes.len() < PROLOGUE {
         return None;
@@ -126,7 +145,7 @@ pub fn parse(bytes: &[u8]) -> Option<JvmCounters> {
         let length = readings.take(rest)?;
         rest = rest.get(length..).unwrap_or_default();
     }
-    readings.counters()
+    Some(readings)
 }
 
 /// Reads an offset or length of the file format.

@@ -15,6 +15,7 @@ mod disks;
 mod facts;
 mod follower;
 mod former;
+mod heap;
 mod min_insync;
 mod node;
 mod notices;

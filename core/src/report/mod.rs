@@ -1,3 +1,4 @@
 //! What decisions report to people.
 
+pub mod heap;
 pub mod progress;
