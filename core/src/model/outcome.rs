@@ -82,6 +82,8 @@ pub struct Partitions {
     /// Of these, the partitions whose ISR does not contain this broker.
     pub behind: u32,
     pub leads: u32,
+    /// Of these, the under-replicated ones below `min.insync.replicas`; `None` while that is unknown.
+    pub under_min_isr: Option<u32>,
     /// Partitions whose preferred leader is this broker, because it has their first replica.
     pub preferred: u32,
 }

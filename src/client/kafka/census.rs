@@ -9,6 +9,8 @@ use std::ops::Range;
 
 use crate::model::{Fields, Partitions};
 
+use super::under_min_isr::ShrunkIsrs;
+
 /// All topics are read at every look up to this many partitions, at every second look up to twice as many, and so on.
 const PARTITIONS_A_LOOK: u32 = 1000;
 /// But at least at every so many looks: a change outside the samples is to show in the metrics within five minutes.
@@ -27,6 +29,7 @@ pub(super) struct Metadata {
     pub controller: i32,
     pub partitions: Partitions,
     pub behind: Vec<(String, i32)>,
+    pub shrunk: ShrunkIsrs,
     /// The topics of which the broker has a replica, each with its own counts.
     pub topics: Vec<(String, Partitions)>,
     /// The topics that the broker refuses to describe.
@@ -114,6 +117,9 @@ pub(super) fn metadata(reply: &[u8], version: i16, correlation: i32, me: i32) ->
             let in_sync = read_brokers(&mut fields, "an ISR", me)?;
             if replicas.has && !in_sync.has {
                 parsed.behind.push((topic.clone().into_owned(), index));
+            }
+            if leader == me && in_sync.count < replicas.count {
+                parsed.shrunk.entry(topic.to_string()).or_default().push(in_sync.count);
             }
             for counts in [&mut parsed.partitions, &mut of_topic] {
                 counts.all += 1;

@@ -28,5 +28,6 @@ pub mod rights;
 pub mod settings;
 pub(crate) mod shapes;
 pub(crate) mod transactions;
+mod under_min_isr;
 mod users;
 pub(crate) mod voters;

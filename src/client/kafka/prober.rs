@@ -26,6 +26,7 @@ use crate::security::access::AccessError;
 
 use super::census::{Census, Metadata, metadata};
 use super::hidden::{METADATA_BY_NAME, by_name, hidden_on};
+use super::under_min_isr::UnderMinIsr;
 
 /// Many times the size of a reply with the brokers and the controller of the largest known cluster.
 const LIVENESS_CAP: i32 = 1024 * 1024;
@@ -54,6 +55,7 @@ pub struct BrokerProber {
     census: Option<Census>,
     /// What the broker hides of that census, once that is known.
     hidden: Option<Option<Hidden>>,
+    under_min_isr: UnderMinIsr,
 }
 
 impl Connector {
@@ -74,6 +76,7 @@ impl Connector {
             behind,
             census: None,
             hidden: None,
+            under_min_isr: UnderMinIsr::default(),
         }
     }
 }
@@ -152,7 +155,15 @@ impl BrokerProber {
         }
         let mut whole = self.metadata(METADATA, &ALL_TOPICS.to_be_bytes(), IN_SYNC_CAP).await?;
         (self.behind, self.hidden) = (std::mem::take(&mut whole.behind), None);
+        self.under_min_isr.shrunk = std::mem::take(&mut whole.shrunk);
         Ok(whole.brokers.contains(&self.broker.0).then(|| Census::of(whole)))
+    }
+
+    /// How many partitions the broker led below `min.insync.replicas` at the last census. It does not wait for the
+    /// minimums: a later call has them.
+    pub(crate) fn under_min_isr(&mut self) -> Option<u32> {
+        self.under_min_isr.refresh(&self.connector, &self.address);
+        self.under_min_isr.count()
     }
 
     /// The log directories that the broker has taken offline, within `limit`. `None` if the broker does not return
@@ -382,7 +393,7 @@ mod tests {
         let expected = Metadata { brokers: vec![1, 2, 3], controller: 2, ..Metadata::default() };
         assert_eq!(of(LIVENESS, 3), expected);
         for (me, leads) in [(1, 0), (3, 2)] {
-            let Metadata { brokers, controller, partitions, behind, topics, refused } = of(ALL, me);
+            let Metadata { brokers, controller, partitions, behind, topics, refused, .. } = of(ALL, me);
             assert_eq!((&brokers, controller, refused.len()), (&expected.brokers, 2, 0));
             assert_eq!(partitions, Partitions { all: 3, replicas: 3, leads, preferred: 1, ..Partitions::default() });
             assert!(behind.is_empty() && topics.iter().map(|(_, counts)| counts.leads).sum::<u32>() == leads);

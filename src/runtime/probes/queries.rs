@@ -17,8 +17,8 @@ use crate::client::zookeeper::srvr;
 use crate::cluster::watch::isr::in_sync;
 use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::model::{
-    Denial, EnsembleView, FenceOutcome, MachineAnswer, NodeName, PeerView, QuorumAnswer, RegistrationOutcome, Role,
-    RunId, SafetyOutcome, SessionId,
+    Denial, EnsembleView, FenceOutcome, InSyncOutcome, MachineAnswer, NodeName, PeerView, QuorumAnswer,
+    RegistrationOutcome, Role, RunId, SafetyOutcome, SessionId,
 };
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::policy::MACHINE_LIMIT;
@@ -77,8 +77,12 @@ impl Probes {
         let session = controllers.is_none().then(|| Arc::clone(&self.session));
         let broker = self.plan.config.this_node().broker;
         async move {
-            let mut outcome =
-                in_sync(&mut *connection.lock().await, session.as_deref(), broker, is_routine, PROBE_LIMIT).await;
+            let mut prober = connection.lock().await;
+            let mut outcome = in_sync(&mut prober, session.as_deref(), broker, is_routine, PROBE_LIMIT).await;
+            if let InSyncOutcome::Seen(partitions) = &mut outcome {
+                partitions.under_min_isr = prober.under_min_isr();
+            }
+            drop(prober);
             if let Some(controllers) = controllers {
                 outcome = controllers.confirm(outcome).await;
             }
