@@ -10,7 +10,8 @@ use crate::diagnosis::Obstacle;
 use crate::diagnosis::cluster::{ClusterStatus, UNREAD, read, state};
 use crate::diagnosis::node::CLOCK_CODE;
 use crate::diagnosis::standstill::{self, Scope};
-use crate::model::{Role, Span};
+use crate::model::{NodeFacts, Role, Span};
+use crate::report::shortages;
 
 use super::can_reboot::cause_lines;
 use super::common::{Row, table, with_store};
@@ -85,6 +86,7 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
             "FOR",
             "STATE",
             "KAFKA",
+            "DISK USED",
         ]
         .map(str::to_owned)
         .to_vec(),
@@ -134,6 +136,10 @@ fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
         let problems = online.facts.certificate.iter().chain(&online.facts.trouble);
         text.extend(problems.map(|(code, what)| format!("{code}: {name}: {what}\n")));
     }
+    for (it, help) in shortages::with_help(&status.shortages()) {
+        text.push_str(&format!("{}: {}: {}\n", it.shortage.code, it.place(), it.shortage.text));
+        text.extend(help.map(|help| format!("  help: {help}\n")));
+    }
     text.extend(status.clocks().iter().map(|clock| format!("{CLOCK_CODE}: {clock}\n")));
     if let Some(order) = &status.view.cluster_stop {
         text.push_str(&format!("all nodes are stopping: {order}\n"));
@@ -168,7 +174,7 @@ fn watchdog(status: &ClusterStatus<'_>) -> Vec<String> {
 
 fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
     if status.view.left.contains(&node.name) {
-        return [node.name.as_str(), "-", "-", "-", "-", "-", "-", "-", HAS_LEFT, "-"].map(str::to_owned).to_vec();
+        return [node.name.as_str(), "-", "-", "-", "-", "-", "-", "-", HAS_LEFT, "-", "-"].map(str::to_owned).to_vec();
     }
     let member = status.member(node).map_or("-", state).to_owned();
     let broker = match (node.roles.has(Role::Kafka), status.registered(node)) {
@@ -188,7 +194,11 @@ fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
                 Some(false) => "differs",
                 None => "?",
             };
-            let health = if online.seen.healthy { "healthy" } else { "not healthy" };
+            let health = if online.seen.healthy {
+                shortages::state(&online.facts.shortages).unwrap_or("healthy")
+            } else {
+                "not healthy"
+            };
             let text = &online.seen.status;
             let summary = if text.is_empty() { health.to_owned() } else { format!("{health}: {text}") };
             vec![online.seen.version.clone(), same.to_owned(), Span(online.seen.lasting).to_string(), summary]
@@ -199,5 +209,12 @@ fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
     row.push(
         status.presence(node).and_then(|online| online.facts.kafka_release.clone()).unwrap_or_else(|| "?".to_owned()),
     );
+    row.push(status.presence(node).and_then(|online| disk_used(&online.facts)).unwrap_or_else(|| "?".to_owned()));
     row
+}
+
+/// The use of the fullest disk, and the time until the first one is full.
+fn disk_used(facts: &NodeFacts) -> Option<String> {
+    let used = 100_u8.saturating_sub(shortages::free_percent(facts)?);
+    Some(format!("{used} %{}", shortages::time_left(&facts.disks)))
 }

@@ -16,6 +16,7 @@ use crate::model::{Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
+use crate::report::shortages::{self, NodeShortage};
 use crate::report::status::{EventReport, StatusReport, WaitingReport};
 
 use super::common::{Row, table};
@@ -143,7 +144,8 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
         );
     }
     for [path, free, size] in report.figures.disks.iter().map(disk) {
-        let _ = writeln!(text, "{path}: {free} free of {size}");
+        let left = shortages::time_left(report.figures.space.iter().filter(|it| it.paths.contains(&path)));
+        let _ = writeln!(text, "{path}: {free} free of {size}{left}");
     }
     if let Some(ChangeSeen { stages, done, status, moves, .. }) = &report.figures.change {
         let moves: String = moves.iter().map(|moves| format!("; {moves}")).collect();
@@ -155,6 +157,10 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
     }
     if !report.waiting_for.is_empty() {
         let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report, colours), "  "));
+    }
+    if !report.shortages.is_empty() {
+        let own = shortages::join([(node.name.as_str(), report.shortages.as_slice())]);
+        let _ = write!(text, "\nshortages\n{}", table(&shortage_rows(&own, colours), "  "));
     }
     if !report.troubles.is_empty() {
         let _ = write!(text, "\nproblems in the logs\n{}", table(&problems(report, now), "  "));
@@ -243,6 +249,15 @@ pub(super) fn reasons(report: &StatusReport, colours: Colours) -> Vec<Row> {
         .collect()
 }
 
+pub(super) fn shortage_rows(all: &[NodeShortage], colours: Colours) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (it, help) in shortages::with_help(all) {
+        rows.push(vec![format!("{}:", it.place()), coded(&colours.code(&it.shortage.code), &it.shortage.text)]);
+        rows.extend(help.map(|help| vec![String::new(), format!("help: {help}")]));
+    }
+    rows
+}
+
 /// The known problems in the logs of running JVMs, each with a line of help.
 pub(super) fn problems(report: &StatusReport, now: SystemTime) -> Vec<Row> {
     let rows = report.troubles.iter().flat_map(|it| {
@@ -309,7 +324,7 @@ mod tests {
         let report: StatusReport = serde_json::from_str(json).expect("a report");
         let now = from_rfc3339("2026-01-01T00:03:12Z").expect("a time");
         assert_eq!(as_text(&report, now, Colours::Off), status_expected);
-        assert_eq!(as_reasons(&report, &[], now, Colours::Off), why_expected);
+        assert_eq!(as_reasons(&report, &[], &[], now, Colours::Off), why_expected);
         let coloured = as_text(&report, now, Colours::On);
         assert!(coloured.contains(&format!("m{}\x1b[0m", report.node.state)), "{coloured:?}");
         assert_eq!(anstream::adapter::strip_str(&coloured).to_string(), status_expected, "the columns are the same");
@@ -329,7 +344,7 @@ mod tests {
         assert_eq!(texts(report("serving", "lock-held")), ["lock-held: why", "n1 is ready, but not healthy yet"]);
         assert_eq!(texts(report("in-sync", "disk-stalled"))[0], "disk-stalled: why");
         assert_eq!(texts(report("in-sync", "quorum-separate"))[0], "quorum-separate: why");
-        let why = as_reasons(&report("in-sync", "lock-held"), &[], SystemTime::UNIX_EPOCH, Colours::Off);
+        let why = as_reasons(&report("in-sync", "lock-held"), &[], &[], SystemTime::UNIX_EPOCH, Colours::Off);
         assert_eq!(why, "kafka:  lock-held: why\nn1 (id 0) is ready\n");
     }
 
@@ -411,9 +426,26 @@ kafkanode1 (id 1) is ready: serving; in sync
         let report: StatusReport = serde_json::from_str(json).expect("a report");
         let now = from_rfc3339("2026-01-01T00:03:12Z").expect("a time");
         let why = "kafka:  records-lost: gone; partition t-0 (last 3 s ago)\n        help: produce\nn1 (id 1) is ready: serving\n";
-        assert_eq!(as_reasons(&report, &[], now, Colours::Off), why);
+        assert_eq!(as_reasons(&report, &[], &[], now, Colours::Off), why);
         assert!(as_text(&report, now, Colours::Off).contains("\nlost records\n  kafka:  records-lost: gone"));
         assert!(obstacles(&report).is_empty());
+    }
+
+    #[test]
+    fn a_shortage_is_shown_but_changes_no_exit_code() {
+        let node = NodeReport { name: "n1".into(), state: "ready".into(), ready: true, ..NodeReport::default() };
+        let report = json!({
+            "node": node, "services": {}, "waiting_for": [], "events": [],
+            "shortages": [{"code": "disk-fills", "text": "/a\u{1b} fills", "remedy": "look"}],
+            "figures": {"disks": [{"path": "/a", "size": 9, "free": 1}], "space": [{"paths": ["/a"], "seconds_left": 40}]},
+        });
+        let report: StatusReport = serde_json::from_value(report).expect("a report");
+        let text = as_text(&report, SystemTime::UNIX_EPOCH, Colours::Off);
+        assert!(
+            text.contains(", full in 40 s\n\nshortages\n  n1:  disk-fills: /a? fills\n       help: look\n"),
+            "{text}"
+        );
+        assert!(obstacles(&report).is_empty() && readiness(&report) == Exit::Yes);
     }
 
     #[test]

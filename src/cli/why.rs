@@ -1,4 +1,4 @@
-//! `kafka-node why`: prints what the node waits for and what stands still, as text or JSON.
+//! `kafka-node why`: prints what the node waits for, what runs out and what stands still, as text or JSON.
 //!
 //! Effects: queries the supervisor, the cluster and the log directories; reads the clock.
 
@@ -7,18 +7,22 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use crate::checks::{Finding, stray_partitions};
-use crate::diagnosis::node::{CLOCK_CODE, clocks};
+use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
+use crate::diagnosis::node::{CLOCK_CODE, presences};
 use crate::diagnosis::standstill::{self, Scope};
 use crate::machine::deadline::Deadline;
+use crate::report::shortages::{self, NodeShortage};
 use crate::report::status::StatusReport;
 
 use super::common::table;
 use super::display::colour::Colours;
-use super::status::{certificates, coded, headline, losses, problems, read, reasons};
+use super::status::{certificates, coded, headline, losses, problems, read, reasons, shortage_rows};
 use super::{Exit, NodePaths, as_running};
 
-/// How long `why` waits for the clocks of the other nodes.
-const CLOCKS_LIMIT: Duration = Duration::from_secs(1);
+/// How long `why` waits for the presences of the other nodes. A cluster whose disks fill is busy.
+const PRESENCES_LIMIT: Duration = Duration::from_secs(3);
+/// The same on a node that is not ready: its own reasons matter more, and its cluster may be down.
+const NOT_READY_LIMIT: Duration = Duration::from_secs(1);
 /// How long `why` waits for the listing of the log directories.
 const STRAYS_LIMIT: Duration = Duration::from_millis(500);
 
@@ -37,6 +41,7 @@ pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
 struct Answer<'a> {
     report: &'a StatusReport,
     standstills: Vec<Finding>,
+    shortages: Vec<NodeShortage>,
     /// A whole line of help.
     recover_hint: Option<String>,
     /// A sentence for each node whose clock differs.
@@ -47,19 +52,23 @@ struct Answer<'a> {
 impl<'a> Answer<'a> {
     fn collect(node: &NodePaths, report: &'a StatusReport) -> Answer<'a> {
         let config = node.config.as_ref();
-        let ask_clocks = || config.map(|config| clocks(as_running(config), CLOCKS_LIMIT)).unwrap_or_default();
+        let online = match (config, presences_limit(report)) {
+            (Some(config), Some(limit)) => presences(as_running(config), limit),
+            (None, _) | (_, None) => Vec::new(),
+        };
         Answer {
             report,
             strays: config.and_then(|config| stray_partitions(config, Deadline::after(STRAYS_LIMIT))),
             standstills: standstills(node, report),
             recover_hint: recover_hint(node, report),
-            clocks: differing_clocks(report, ask_clocks),
+            shortages: all_shortages(report, &online),
+            clocks: if report.node.ready { differing_clocks(online.iter()) } else { Vec::new() },
         }
     }
 
     fn as_text(&self, now: SystemTime, colours: Colours) -> String {
-        let Answer { report, standstills, recover_hint, clocks, strays } = self;
-        let mut text = as_reasons(report, standstills, now, colours);
+        let Answer { report, standstills, shortages, recover_hint, clocks, strays } = self;
+        let mut text = as_reasons(report, standstills, shortages, now, colours);
         text.extend(recover_hint.as_deref());
         text.extend(clocks.iter().map(|clock| coded(CLOCK_CODE, clock) + "\n"));
         text.extend(strays.iter().map(Finding::to_string));
@@ -67,12 +76,13 @@ impl<'a> Answer<'a> {
     }
 
     fn as_json(&self) -> Value {
-        let Answer { report, standstills, recover_hint, clocks, strays } = self;
+        let Answer { report, standstills, shortages, recover_hint, clocks, strays } = self;
         json!({
             "node": report.node,
             "waiting_for": report.waiting_for,
             "troubles": report.troubles,
             "losses": report.losses,
+            "shortages": shortages,
             "certificates": report.figures.certificates,
             "warnings": Vec::from_iter(standstills.iter().chain(strays)),
             "recover_hint": recover_hint.as_deref().map(|line| line.trim().trim_start_matches("help: ")),
@@ -95,14 +105,32 @@ fn recover_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
     super::recover::hint(as_running(node.config.as_ref()?))
 }
 
-/// Only a ready node asks for the clocks: otherwise its cluster would probably only delay the answer.
-fn differing_clocks(report: &StatusReport, ask: impl FnOnce() -> Vec<String>) -> Vec<String> {
-    if report.node.ready { ask() } else { Vec::new() }
+/// `None` without a quorum: asking would only delay the answer.
+fn presences_limit(report: &StatusReport) -> Option<Duration> {
+    match report.node.ready {
+        true => Some(PRESENCES_LIMIT),
+        false if report.waiting_for.iter().any(|waiting| waiting.code == "quorum") => None,
+        false => Some(NOT_READY_LIMIT),
+    }
 }
 
-/// Only the reasons to wait, what stands still, the problems in the logs and of certificates, and the recent losses.
-pub(super) fn as_reasons(report: &StatusReport, standstills: &[Finding], now: SystemTime, colours: Colours) -> String {
+/// This node's report is more recent than its presence.
+fn all_shortages(report: &StatusReport, online: &[OnlineNode]) -> Vec<NodeShortage> {
+    let own = report.node.name.as_str();
+    let published = online.iter().map(|it| (it.node.as_str(), it.facts.shortages.as_slice()));
+    shortages::join([(own, report.shortages.as_slice())].into_iter().chain(published.filter(|(node, _)| *node != own)))
+}
+
+/// The reasons to wait, what runs out or stands still, the problems in the logs and of certificates, and recent losses.
+pub(super) fn as_reasons(
+    report: &StatusReport,
+    standstills: &[Finding],
+    shortages: &[NodeShortage],
+    now: SystemTime,
+    colours: Colours,
+) -> String {
     let mut rows = reasons(report, colours);
+    rows.extend(shortage_rows(shortages, colours));
     for it in standstills {
         rows.push(vec!["cluster:".to_owned(), coded(&colours.code(it.code), &it.text)]);
         rows.push(vec![String::new(), format!("help: {}", it.remedy)]);
@@ -120,6 +148,7 @@ pub(super) fn as_reasons(report: &StatusReport, standstills: &[Finding], now: Sy
 mod tests {
     use super::*;
     use crate::checks::Weight;
+    use crate::model::Shortage;
     use crate::report::status::NodeReport;
 
     fn report(ready: bool) -> StatusReport {
@@ -129,9 +158,30 @@ mod tests {
     }
 
     #[test]
-    fn only_a_ready_node_asks_the_cluster_for_its_clocks() {
-        assert_eq!(differing_clocks(&report(true), || vec!["n3 is ahead".to_owned()]), ["n3 is ahead"]);
-        assert_eq!(differing_clocks(&report(false), || panic!("the cluster was asked")), [""; 0]);
+    fn a_node_asks_for_the_presences_unless_it_has_no_quorum() {
+        let mut report = report(false);
+        assert_eq!(presences_limit(&report), Some(NOT_READY_LIMIT));
+        let reasons = json!([{"service": "controller", "code": "quorum", "text": ""}]);
+        report.waiting_for = serde_json::from_value(reasons).expect("reasons");
+        assert_eq!(presences_limit(&report), None);
+    }
+
+    #[test]
+    fn the_brake_and_each_remedy_are_said_once() {
+        let disk = Shortage::new(Shortage::DISK_FILLS, "/a fills", "look");
+        let brake = Shortage::new(Shortage::BRAKE_ON, "slowed", "");
+        let first = [disk.clone(), Shortage::new(Shortage::HEAP_FULL, "full", "raise"), brake.clone()];
+        let all = shortages::join([("n1", &first[..]), ("n2", &[brake, disk][..])]);
+        let text = "\
+cluster:  brake-on: slowed
+n1:       disk-fills: /a fills
+n2:       disk-fills: /a fills
+          help: look
+n1:       heap-full: full
+          help: raise
+";
+        assert_eq!(as_reasons(&report(false), &[], &all, SystemTime::UNIX_EPOCH, Colours::Off), text);
+        assert_eq!(json!(all[1]), json!({"node": "n1", "code": "disk-fills", "text": "/a fills", "remedy": "look"}));
     }
 
     #[test]
@@ -141,6 +191,7 @@ mod tests {
         let answer = Answer {
             report: &report(false),
             standstills: vec![stuck.clone()],
+            shortages: Vec::new(),
             recover_hint: Some("  help: recover\n".to_owned()),
             clocks: vec!["n3 is ahead".to_owned()],
             strays: Some(stray.clone()),
@@ -150,7 +201,7 @@ mod tests {
         assert_eq!(answer.as_text(SystemTime::UNIX_EPOCH, Colours::Off), format!("{text}{stray}"));
         let expected = json!({
             "node": answer.report.node, "waiting_for": [], "troubles": [], "losses": [], "certificates": [],
-            "warnings": [stuck, stray], "recover_hint": "recover", "clocks": ["n3 is ahead"],
+            "warnings": [stuck, stray], "recover_hint": "recover", "clocks": ["n3 is ahead"], "shortages": [],
         });
         assert_eq!(answer.as_json(), expected);
     }

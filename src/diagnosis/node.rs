@@ -23,7 +23,7 @@ use crate::client::kafka::quorum;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
 use crate::client::zookeeper::acls;
-use crate::cluster::documents::presence::differing_clocks;
+use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::preconditions::{empty_member, removed_directories};
 use crate::cluster::safety::snapshot::min_insync;
@@ -121,11 +121,12 @@ fn retention_findings(config: Config) -> Vec<Finding> {
 fn clock_findings(config: Config) -> Vec<Finding> {
     let remedy =
         "correct it, and check the time service there: a broker whose clock is ahead deletes records too early";
-    clocks(config, LIMIT).into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
+    let clocks = differing_clocks(presences(config, LIMIT).iter());
+    clocks.into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
 }
 
-/// A sentence for each node whose clock differs; none if the cluster does not respond within `limit`. Blocks.
-pub(crate) fn clocks(config: Config, limit: Duration) -> Vec<String> {
+/// What the nodes publish; nothing for a single node, or if the cluster does not respond within `limit`. Blocks.
+pub(crate) fn presences(config: Config, limit: Duration) -> Vec<OnlineNode> {
     if config.nodes.len() < 2 {
         return Vec::new();
     }
@@ -133,7 +134,7 @@ pub(crate) fn clocks(config: Config, limit: Duration) -> Vec<String> {
         let store = Store::of(&config);
         let online = store.presences(ALL_BROKERS_LIMIT).await.unwrap_or_default();
         store.close().await;
-        differing_clocks(online.iter().flatten())
+        Vec::from_iter(online.into_iter().flatten())
     };
     block_on(Deadline::after(limit), read).unwrap_or_default()
 }

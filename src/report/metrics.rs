@@ -15,8 +15,7 @@ use prometheus_client::registry::Registry;
 
 use crate::logs::REPEATED;
 use crate::machine::clock::from_rfc3339;
-use crate::model::MoveProgress;
-use crate::model::WatchdogOff;
+use crate::model::{DiskUse, MoveProgress, Reserve, WatchdogOff};
 
 use super::figures::{BOUNDS, CertificateFigures, JvmFigures, ProcessFigures, Tally};
 use super::status::StatusReport;
@@ -48,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 55] = [
+pub static METRICS: [Metric; 61] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -177,6 +176,20 @@ pub static METRICS: [Metric; 55] = [
         "Partitions of the cluster with a replica that is not in the ISR",
         |report| partitions(report, |it| it.under_replicated),
     ),
+    gauge(
+        "kafka_node_under_min_isr_partitions",
+        "Under-replicated partitions that this broker leads below min.insync.replicas",
+        |report| {
+            report
+                .figures
+                .partitions
+                .iter()
+                .filter_map(|it| it.under_min_isr)
+                .map(f64::from)
+                .flat_map(unlabelled)
+                .collect()
+        },
+    ),
     gauge("kafka_node_offline_partitions", "Partitions of the cluster without a leader", |report| {
         partitions(report, |it| it.offline)
     }),
@@ -232,6 +245,29 @@ pub static METRICS: [Metric; 55] = [
         "kafka_node_disk_free_bytes",
         "Free space for the service on the file system of a data directory",
         |report| report.figures.disks.iter().map(|disk| (labels(&[("path", &disk.path)]), disk.free as f64)).collect(),
+    ),
+    gauge(
+        "kafka_node_disk_seconds_left",
+        "Time until a disk has no space or no inodes; absent unless it fills",
+        |report| space(report, |it| it.seconds_left),
+    ),
+    gauge("kafka_node_disk_free_inodes_percent", "Free inodes of a disk", |report| {
+        space(report, |it| it.free_inodes_percent.map(u64::from))
+    }),
+    gauge("kafka_node_disk_reserve_bytes", "Size of a disk's reserve; 0 if it is missing or released", |report| {
+        space(report, |it| match it.reserve {
+            Reserve::Kept(bytes) => Some(bytes),
+            Reserve::Missing | Reserve::Released(_) => Some(0),
+        })
+    }),
+    gauge("kafka_node_shortage", "1 for each warning about a disk, a heap or the brake, by code", |report| {
+        let codes = BTreeSet::from_iter(report.shortages.iter().map(|it| it.code.as_str()));
+        codes.into_iter().map(|code| (labels(&[("shortage", code)]), 1.0)).collect()
+    }),
+    gauge(
+        "kafka_node_brake_bytes_per_second",
+        "What each client may send to each broker while the brake is on",
+        |report| report.figures.brake.iter().flat_map(|quota| unlabelled(*quota as f64)).collect(),
     ),
     gauge("kafka_node_certificate_expiry_seconds", "Unix time at which a listener's certificate expires", |report| {
         let certificates = report.figures.certificates.iter();
@@ -321,6 +357,12 @@ fn services(report: &StatusReport) -> impl Iterator<Item = (&'static str, &str, 
 
 fn partitions(report: &StatusReport, read: fn(&crate::model::Partitions) -> u32) -> Vec<Sample> {
     report.figures.partitions.iter().map(|it| (Labels::new(), f64::from(read(it)))).collect()
+}
+
+/// One sample for each file system, named by its first data directory.
+fn space(report: &StatusReport, read: fn(&DiskUse) -> Option<u64>) -> Vec<Sample> {
+    let sample = |disk: &DiskUse| Some((labels(&[("path", disk.paths.first()?)]), read(disk)? as f64));
+    report.figures.space.iter().filter_map(sample).collect()
 }
 
 fn processes(report: &StatusReport, read: fn(&ProcessFigures) -> f64) -> Vec<Sample> {
@@ -425,6 +467,20 @@ mod tests {
             escaped = character == '\\' && !escaped;
         }
         values
+    }
+
+    #[test]
+    fn two_disks_that_fill_are_one_series_of_shortages() {
+        let mut report = report("x");
+        report.shortages = vec![crate::model::Shortage::new("disk-fills", "", ""); 2];
+        let paths = vec!["/a".to_owned(), "/b".to_owned()];
+        report.figures.space =
+            vec![DiskUse { paths, seconds_left: Some(90), reserve: Reserve::Released(7), ..DiskUse::default() }];
+        let text = render(report);
+        for series in ["shortage{shortage=\"disk-fills\"} 1", "left{path=\"/a\"} 90", "reserve_bytes{path=\"/a\"} 0"] {
+            assert_eq!(text.matches(series).count(), 1, "{series}\n{text}");
+        }
+        assert!(!text.contains("kafka_node_brake"), "{text}");
     }
 
     proptest! {

@@ -12,6 +12,7 @@ pub mod metrics;
 pub(crate) mod page;
 pub(crate) mod peers;
 pub(crate) mod progress;
+pub(crate) mod shortages;
 pub(crate) mod status;
 pub(crate) mod timeline;
 pub(crate) mod watchdog;

@@ -11,7 +11,10 @@ use crate::logs::oneshot;
 /// The states that commands print: good ones, those that need attention or time, failures, and remarks.
 const STATES: [(AnsiColor, &str); 4] = [
     (AnsiColor::Green, "ready,healthy,leader,follower,observer,standalone,registered,controller,ok,yes"),
-    (AnsiColor::Yellow, "waiting,starting,up,stopping,terminating,not healthy,differs,warning,would wait"),
+    (
+        AnsiColor::Yellow,
+        "waiting,starting,up,stopping,terminating,not healthy,differs,warning,would wait,at risk,producers slowed",
+    ),
     (
         AnsiColor::Red,
         "degraded,down,backoff,killing,failed,not ready,not registered,no response,cannot be read,\

@@ -15,17 +15,18 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::sleep_until;
+use tokio::time::{sleep_until, timeout};
 
 use crate::client::connection::connector::Connector;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::safety::snapshot::without_left;
+use crate::cluster::store::Store;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::running;
-use crate::model::{BrokerId, PartitionId, Priority, Role, systemd_span};
+use crate::model::{BrokerId, PartitionId, Priority, Role, Shortage, systemd_span};
 
 use super::Exit;
 use super::common::{block_on, print, print_or_log, signalled};
@@ -49,6 +50,8 @@ pub(super) struct VerifyArgs {
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// How long to wait for a registration, or for the deletion of the topic.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// Time limit for finding out whether the brake is on.
+const BRAKE_LIMIT: Duration = Duration::from_secs(3);
 /// Interval between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Time limit for deleting the topic.
@@ -64,7 +67,7 @@ const JVMS: [(Role, &str, &str, &str); 3] = [
 #[serde(rename_all = "lowercase")]
 enum Outcome {
     Ok,
-    /// Not possible in this cluster; the text has the reason.
+    /// What the checks cannot show in this cluster; the text has the reason.
     Note,
     Failed,
 }
@@ -176,6 +179,7 @@ impl Verifier<'_> {
             () = sleep_until(deadline.into()) => Some(format!("the time limit of {} s has passed", limit.as_secs_f64())),
             name = signalled() => Some(format!("interrupted by {name}")),
         };
+        let is_complete = interruption.is_none();
         if let Some(why) = interruption {
             self.check("time", self.stage, Err::<(), _>(why));
         }
@@ -190,6 +194,20 @@ impl Verifier<'_> {
                 }
             }
         }
+        if is_complete && partition.is_none() && self.brokers.iter().any(|broker| broker.answers) {
+            let _ = timeout(deadline.left().min(BRAKE_LIMIT), self.brake()).await;
+        }
+    }
+
+    /// The checks pass while the brake is on, because kafka-node is exempt from it.
+    async fn brake(&mut self) {
+        let store = Store::of(self.config);
+        let online = store.presences(BRAKE_LIMIT).await.unwrap_or_default();
+        let mut shortages = online.iter().flatten().flat_map(|it| &it.facts.shortages);
+        if let Some(Shortage { code, text, .. }) = shortages.find(|it| it.code == Shortage::BRAKE_ON) {
+            self.note(Shortage::BRAKE_ON, format!("{code}: {text}; these checks are exempt; see kafka-node why"));
+        }
+        store.close().await;
     }
 
     async fn run_checks(&mut self, partition: Option<&PartitionId>) {

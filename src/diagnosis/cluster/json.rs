@@ -34,6 +34,7 @@ impl ClusterStatus<'_> {
             "progress": self.progress(),
             "power_down": self.view.cluster_stop,
             "watchdog_off": self.watchdog.as_ref().ok(),
+            "shortages": self.shortages(),
             "clocks": self.clocks(),
             "unread": self.view.unread,
         })
@@ -77,6 +78,8 @@ impl ClusterStatus<'_> {
             "out_of_sync": self.partitions_of(node).1,
             "kafka_release": self.presence(node).map(|online| &online.facts.kafka_release),
             "disk_free_percent": self.presence(node).map(|online| online.facts.disk_free_percent),
+            "disks": self.presence(node).map_or(&[][..], |online| &online.facts.disks),
+            "shortages": self.presence(node).map_or(&[][..], |online| &online.facts.shortages),
             "needs_restart": self.presence(node).map_or(&[][..], |online| &online.facts.needs_restart),
             "former_settings": self.presence(node).map_or(&[][..], |online| &online.facts.former_settings),
             "needs_reload": self.presence(node).is_some_and(|online| online.facts.needs_reload),

@@ -19,6 +19,7 @@ use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::{Config, Node};
 use crate::model::{PartitionSeen, Role, WatchdogOff};
 use crate::report::peers;
+use crate::report::shortages::{self, NodeShortage};
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
 
@@ -90,6 +91,12 @@ impl ClusterStatus<'_> {
     /// A sentence for each node whose clock differs from those of the others.
     pub(crate) fn clocks(&self) -> Vec<String> {
         differing_clocks(self.online_nodes.iter().flatten().flatten())
+    }
+
+    /// What runs out on any node. It is no obstacle.
+    pub(crate) fn shortages(&self) -> Vec<NodeShortage> {
+        let online = self.config.nodes.iter().filter_map(|node| self.presence(node));
+        shortages::join(online.map(|it| (it.node.as_str(), it.facts.shortages.as_slice())))
     }
 
     pub(crate) fn member(&self, node: &Node) -> Option<MemberState> {

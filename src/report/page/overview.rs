@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use crate::cluster::documents::lock::Holder;
 use crate::cluster::documents::roll::{Step, StepState};
-use crate::model::{Presence, SafetyMessage, Span, service_label};
+use crate::model::{Presence, SafetyMessage, Shortage, Span, service_label};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::figures::DiskFigures;
+use crate::report::shortages::{self, NodeShortage};
 use crate::report::status::StatusReport;
 
 use super::html::Html;
@@ -87,6 +88,10 @@ impl<'a> Overview<'a> {
         Overview { local, cluster, rows, read }
     }
 
+    fn shortages(&self) -> Vec<NodeShortage> {
+        shortages::join(self.rows.iter().map(|row| (row.node.name.as_str(), shortages_of(&row.node))))
+    }
+
     /// The most urgent facts in one line, with their level.
     fn headline(&self) -> (Level, String) {
         let count = self.cluster.partitions;
@@ -118,7 +123,15 @@ impl<'a> Overview<'a> {
         if !unknown.is_empty() {
             parts.push(format!("the state of {} of {all} nodes is unknown", unknown.len()));
         }
-        let worst = self.rows.iter().map(|row| row.level).max().unwrap_or(Level::Unknown);
+        let shortages = self.shortages();
+        if shortages.iter().any(|it| it.shortage.code == Shortage::BRAKE_ON) {
+            parts.push("producers are slowed".to_owned());
+        }
+        let at_risk = Vec::from_iter(BTreeSet::from_iter(shortages.iter().filter_map(|it| it.node.as_deref())));
+        if !at_risk.is_empty() {
+            parts.push(format!("{} of {all} nodes {} at risk", at_risk.len(), is(&at_risk)));
+        }
+        let worst = self.rows.iter().map(|row| row.level.max(urgency(&row.node))).max().unwrap_or(Level::Unknown);
         let level = match (count.offline, count.under_replicated) {
             (0, 0) => worst,
             (0, _) => worst.max(Level::Busy),
@@ -155,6 +168,10 @@ impl<'a> Overview<'a> {
         let is_shown = |code: &str| SHOWN_ELSEWHERE.contains(&code) || (is_planned && code == "brokers-missing");
         for problem in self.cluster.problems.iter().filter(|it| !is_shown(&it.code)) {
             html.reason(&problem.code, &problem.text);
+        }
+        for (it, help) in shortages::with_help(&self.shortages()) {
+            let help = help.map(|help| format!(". Help: {help}")).unwrap_or_default();
+            html.reason(&it.shortage.code, format!("{}: {}{help}", it.place(), it.shortage.text));
         }
         let pending = self.rows.iter().filter(|row| row.node.facts.pending().is_some()).count();
         // Work in progress restarts the nodes itself.
@@ -204,6 +221,10 @@ impl<'a> Overview<'a> {
 
     fn row(&self, html: &mut Html, row: &Row) {
         let (node, heads) = (&row.node, self.heads());
+        let (level, state) = match shortages::state(shortages_of(node)) {
+            Some(state) if row.level == Level::Good => (urgency(node), state),
+            Some(_) | None => (row.level, row.state.as_str()),
+        };
         html.tag("<tr role=\"row\"><th role=\"rowheader\" scope=\"row\">");
         match &node.http {
             Some(address) if node.name != self.local.node.name => {
@@ -211,13 +232,11 @@ impl<'a> Overview<'a> {
             }
             Some(_) | None => html.text(&node.name),
         };
-        html.tag("</th><td role=\"cell\" class=\"wide\"><span class=\"state ").tag(row.level.class());
-        html.tag("\"><span aria-hidden=\"true\">")
-            .tag(row.level.sign())
-            .tag("</span> ")
-            .text(&row.state)
-            .tag("</span>");
-        if let Some(lasting) = &row.lasting {
+        html.tag("</th><td role=\"cell\" class=\"wide\"><span class=\"state ").tag(level.class());
+        html.tag("\"><span aria-hidden=\"true\">").tag(level.sign()).tag("</span> ").text(state).tag("</span>");
+        if let Some(lasting) = &row.lasting
+            && level == row.level
+        {
             html.tag(" <small>for ").text(lasting).tag("</small>");
         }
         if !row.reasons.is_empty() {
@@ -407,10 +426,21 @@ fn member(node: &NodeSeen) -> (Level, String) {
     }
 }
 
+fn shortages_of(node: &NodeSeen) -> &[Shortage] {
+    node.report.as_ref().map_or(&node.facts.shortages, |report| &report.shortages)
+}
+
+/// The level of the node's worst shortage.
+fn urgency(node: &NodeSeen) -> Level {
+    let urgent = [Shortage::DISK_FULL, Shortage::BRAKE_ON, Shortage::BRAKE_LEAKS, Shortage::BRAKE_UNUSED];
+    let level = |it: &Shortage| if urgent.contains(&it.code.as_str()) { Level::Bad } else { Level::Busy };
+    shortages_of(node).iter().map(level).max().unwrap_or(Level::Good)
+}
+
 /// The free share of the fullest disk. A node's own report is more recent than what it has published.
 fn free_percent(node: &NodeSeen) -> Option<u8> {
     let disks = node.report.iter().flat_map(|report| &report.figures.disks);
-    disks.map(DiskFigures::free_percent).min().or(node.facts.disk_free_percent)
+    disks.map(DiskFigures::free_percent).min().or(shortages::free_percent(&node.facts))
 }
 
 fn used(free_percent: u8) -> u8 {
@@ -418,7 +448,11 @@ fn used(free_percent: u8) -> u8 {
 }
 
 fn disk(node: &NodeSeen) -> (Level, String) {
+    let left = shortages::time_left(node.report.as_ref().map_or(&node.facts.disks, |report| &report.figures.space));
     match free_percent(node) {
+        Some(free) if !left.is_empty() => {
+            (if free < LOW_DISK { Level::Bad } else { Level::Busy }, format!("{} %{left}", used(free)))
+        }
         Some(free) if free < LOW_DISK => (Level::Bad, format!("{} %, nearly full", used(free))),
         Some(free) => (Level::Good, format!("{} %", used(free))),
         None => (Level::Unknown, "unknown".to_owned()),

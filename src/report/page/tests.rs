@@ -105,6 +105,19 @@ fn without_http_a_node_shows_the_release_and_the_disk_space_that_it_has_publishe
 }
 
 #[test]
+fn a_shortage_of_any_node_is_in_the_banner() {
+    let mut seen = cluster();
+    let node = &mut seen["nodes"][1];
+    node["report"] = Value::Null;
+    node["shortages"] = json!([{"code": "disk-fills", "text": "<a> fills", "remedy": "look"}]);
+    node["disks"] = json!([{"size": 100, "free": 30, "seconds_left": 40}]);
+    let banner = "▲ 1 of 3 nodes is at risk\ndisk-fills: kafkanode2: &lt;a&gt; fills. Help: look";
+    check(Some(Ok(seen.clone())), &[banner, "▲ at risk | follower", "70 %, full in 40 s"]);
+    seen["nodes"][2]["report"]["shortages"] = json!([{"code": "brake-on", "text": "slowed"}]);
+    check(Some(Ok(seen)), &["✕ Producers are slowed; 1 of 3 nodes is at risk\nbrake-on: cluster: slowed\n"]);
+}
+
+#[test]
 fn the_bar_of_a_disk_shows_what_is_used() {
     let page = page(report("kafkanode1"), None);
     assert!(page.contains("58 %</span><span class=\"meter good\"><span style=\"width:58%\">"), "{page}");
