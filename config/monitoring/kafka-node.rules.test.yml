@@ -106,14 +106,14 @@ tests:
             exp_annotations: {summary: "/data/kafka on a:9645 will be full within 24 hours at the present rate"}
   - interval: 1m
     input_series:
-      - {series: "kafka_node_certificate_expiry_seconds{instance=\"a:9645\",listener=\"TLS\"}", values: "1209900+0x20"}
+      - {series: "kafka_node_certificate_expiry_seconds{instance=\"a:9645\",listener=\"TLS\"}", values: "2592300+0x20"}
     alert_rule_test:
       - {alertname: KafkaCertificateExpires, eval_time: 4m}
       - alertname: KafkaCertificateExpires
         eval_time: 20m
         exp_alerts:
           - exp_labels: {"instance": "a:9645", "listener": "TLS", "severity": "warning"}
-            exp_annotations: {summary: "the certificate of the listener TLS on a:9645 expires within 14 days"}
+            exp_annotations: {summary: "the certificate of the listener TLS on a:9645 expires within 30 days"}
   - interval: 1m
     input_series:
       - {series: "kafka_node_certificate_problem{instance=\"a:9645\",listener=\"TLS\",problem=\"certificate-expired\"}", values: "1+0x20"}
@@ -233,3 +233,77 @@ tests:
           - exp_labels: {"instance": "a:9645", "loss": "records-truncated", "topic": "orders", "partition": "3", "severity": "critical"}
             exp_annotations: {summary: "records-truncated: the broker on a:9645 has lost records of orders-3; run kafka-node why on that node for the number of partitions and the remedy"}
       - {alertname: KafkaRecordsLost, eval_time: 13m}
+  # Two clusters are not mixed.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_offline_partitions{instance=\"a:9645\",cluster=\"test\"}", values: "0 2+0x5"}
+      - {series: "kafka_node_offline_partitions{instance=\"b:9645\",cluster=\"test\"}", values: "0 2+0x5"}
+      - {series: "kafka_node_offline_partitions{instance=\"c:9645\",cluster=\"production\"}", values: "0+0x6"}
+      - {series: "kafka_node_under_min_isr_partitions{instance=\"a:9645\",cluster=\"test\"}", values: "0 2+0x5"}
+      - {series: "kafka_node_under_min_isr_partitions{instance=\"b:9645\",cluster=\"test\"}", values: "0 2+0x5"}
+      - {series: "kafka_node_under_min_isr_partitions{instance=\"c:9645\",cluster=\"production\"}", values: "0+0x6"}
+    alert_rule_test:
+      - {alertname: KafkaWritesRefused, eval_time: 1m}
+      - alertname: KafkaWritesRefused
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {"cluster": "test", "severity": "critical"}
+            exp_annotations: {summary: "partitions below min.insync.replicas, which refuse writes with acks=all: 4; run kafka-node status --cluster"}
+      - alertname: KafkaPartitionsOffline
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {"cluster": "test", "severity": "critical"}
+            exp_annotations: {summary: "offline partitions, without a leader: 2"}
+  # A disk fills in minutes, and stays at 99 %.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_disk_free_bytes{instance=\"a:9645\",path=\"/data/kafka\"}", values: "600 300 10+0x60"}
+      - {series: "kafka_node_disk_size_bytes{instance=\"a:9645\",path=\"/data/kafka\"}", values: "1000+0x62"}
+      - {series: "kafka_node_disk_seconds_left{instance=\"a:9645\",path=\"/data/kafka\"}", values: "7200 70 stale"}
+    alert_rule_test:
+      - {alertname: KafkaDiskFullSoon, eval_time: 0m}
+      - alertname: KafkaDiskFullSoon
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "path": "/data/kafka", "severity": "critical"}
+            exp_annotations: {summary: "/data/kafka on a:9645 will be full in 1m 10s; run kafka-node why on any node for the cause"}
+      - {alertname: KafkaDiskFull, eval_time: 1m}
+      - alertname: KafkaDiskFull
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "path": "/data/kafka", "severity": "critical"}
+            exp_annotations: {summary: "/data/kafka on a:9645 has less than 2 % free; run kafka-node why on that node for the remedy"}
+  # Retention frees space every six hours, at 93 %.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_disk_free_bytes{instance=\"a:9645\",path=\"/data/kafka\"}", values: "430-1x359 430-1x359 429-1x359"}
+      - {series: "kafka_node_disk_size_bytes{instance=\"a:9645\",path=\"/data/kafka\"}", values: "1000+0x1080"}
+    alert_rule_test:
+      - {alertname: KafkaDiskFills, eval_time: 600m}
+      - {alertname: KafkaDiskFills, eval_time: 719m}
+      - {alertname: KafkaDiskFills, eval_time: 1079m}
+      - {alertname: KafkaDiskFull, eval_time: 719m}
+  # All nodes report the brake, which is one alert.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_shortage{instance=\"a:9645\",shortage=\"heap-full\"}", values: "_ 1 stale"}
+      - {series: "kafka_node_shortage{instance=\"a:9645\",shortage=\"brake-leaks\"}", values: "_ 1 stale"}
+      - {series: "kafka_node_shortage{instance=\"a:9645\",shortage=\"brake-on\"}", values: "_ 1 stale"}
+      - {series: "kafka_node_shortage{instance=\"b:9645\",shortage=\"brake-on\"}", values: "_ 1 stale"}
+    alert_rule_test:
+      - alertname: KafkaNodeShortage
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "shortage": "heap-full", "severity": "warning"}
+            exp_annotations: {summary: "heap-full on a:9645; run kafka-node why on any node for the remedy"}
+      - alertname: KafkaProducersNotSlowed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "shortage": "brake-leaks", "severity": "critical"}
+            exp_annotations: {summary: "brake-leaks: producers keep filling a disk of a:9645; run kafka-node why on any node for the remedy"}
+      - alertname: KafkaProducersSlowed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {"severity": "critical"}
+            exp_annotations: {summary: "kafka-node slows the producers, because disks would get full; run kafka-node disks for what uses the space"}
+      - {alertname: KafkaProducersSlowed, eval_time: 2m}

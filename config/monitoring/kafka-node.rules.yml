@@ -46,12 +46,17 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.loss }}: the broker on {{ $labels.instance }} has lost records of {{ $labels.topic }}-{{ $labels.partition }}; run kafka-node why on that node for the number of partitions and the remedy"}
       - alert: KafkaPartitionsOffline
-        expr: max(kafka_node_offline_partitions) > 0
+        expr: max without (instance) (kafka_node_offline_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "offline partitions, without a leader: {{ $value }}"}
+      - alert: KafkaWritesRefused
+        expr: sum without (instance) (kafka_node_under_min_isr_partitions) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations: {summary: "partitions below min.insync.replicas, which refuse writes with acks=all: {{ $value }}; run kafka-node status --cluster"}
       - alert: KafkaUnderReplicated
-        expr: max(kafka_node_under_replicated_partitions) > 0
+        expr: max without (instance) (kafka_node_under_replicated_partitions) > 0
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "under-replicated partitions for 15 minutes: {{ $value }}"}
@@ -65,19 +70,44 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has not released the maintenance lock for 30 minutes: no other node can reboot; run kafka-node why on that node for the reason"}
       - alert: KafkaNodeDocumentDamaged
-        expr: max(kafka_node_waiting_seconds{reason="document-damaged"}) > 60
+        expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason="document-damaged"}) > 60
         labels: {severity: warning}
         annotations: {summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"}
       - alert: KafkaDiskFills
-        expr: predict_linear(kafka_node_disk_free_bytes[3h], 86400) < 0 and kafka_node_disk_free_bytes / kafka_node_disk_size_bytes < 0.5
+        # Retention makes a saw-tooth, so the lowest free space must fall at that rate too.
+        expr: >-
+          predict_linear(kafka_node_disk_free_bytes[3h], 86400) < 0
+          and kafka_node_disk_free_bytes / kafka_node_disk_size_bytes < 0.5
+          and 24 * (min_over_time(kafka_node_disk_free_bytes[2d] offset 1h) - min_over_time(kafka_node_disk_free_bytes[1h]))
+          > min_over_time(kafka_node_disk_free_bytes[1h])
         for: 30m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within 24 hours at the present rate"}
+      - alert: KafkaDiskFullSoon
+        expr: kafka_node_disk_seconds_left < 3600
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}; run kafka-node why on any node for the cause"}
+      - alert: KafkaDiskFull
+        expr: kafka_node_disk_free_bytes / kafka_node_disk_size_bytes < 0.02
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} has less than 2 % free; run kafka-node why on that node for the remedy"}
+      - alert: KafkaNodeShortage
+        expr: kafka_node_shortage{shortage!~"brake-.*"} == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.shortage }} on {{ $labels.instance }}; run kafka-node why on any node for the remedy"}
+      - alert: KafkaProducersSlowed
+        expr: max without (instance, shortage) (kafka_node_shortage{shortage="brake-on"}) == 1
+        labels: {severity: critical}
+        annotations: {summary: "kafka-node slows the producers, because disks would get full; run kafka-node disks for what uses the space"}
+      - alert: KafkaProducersNotSlowed
+        expr: kafka_node_shortage{shortage=~"brake-leaks|brake-unused"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.shortage }}: producers keep filling a disk of {{ $labels.instance }}; run kafka-node why on any node for the remedy"}
       - alert: KafkaCertificateExpires
-        expr: kafka_node_certificate_expiry_seconds - time() < 14 * 86400
+        expr: kafka_node_certificate_expiry_seconds - time() < 30 * 86400
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "the certificate of the listener {{ $labels.listener }} on {{ $labels.instance }} expires within 14 days"}
+        annotations: {summary: "the certificate of the listener {{ $labels.listener }} on {{ $labels.instance }} expires within 30 days"}
       - alert: KafkaCertificateInvalid
         expr: kafka_node_certificate_problem == 1
         for: 10m

@@ -5,3 +5,5 @@ scrape_configs:
     scrape_interval: 15s
     static_configs:
       - targets: ["kafkanode1:9645", "kafkanode2:9645", "kafkanode3:9645"]
+        # The alerts and the board tell clusters apart by this label.
+        labels: {cluster: production}
