@@ -34,6 +34,8 @@ pub(super) struct UnderMinIsr {
     pub shrunk: ShrunkIsrs,
     minimums: Minimums,
     asked: Option<Instant>,
+    /// The reads since the last reply.
+    unanswered: u32,
     reading: JoinSet<Option<Minimums>>,
 }
 
@@ -42,12 +44,17 @@ impl UnderMinIsr {
     pub(super) fn refresh(&mut self, connector: &Connector, address: &str) {
         if let Some(Ok(Some(minimums))) = self.reading.try_join_next() {
             self.minimums = minimums;
+            self.unanswered = 0;
         }
-        let is_due = self.reading.is_empty() && self.asked.is_none_or(|at| at.elapsed() >= INTERVAL);
+        // Without ZooKeeper's quorum, each read blocks one of the broker's eight threads until that returns.
+        let pause = INTERVAL.saturating_mul(10_u32.saturating_pow(self.unanswered.saturating_sub(1)));
+        let is_due = self.reading.is_empty() && self.asked.is_none_or(|at| at.elapsed() >= pause);
         if self.shrunk.is_empty() {
             self.minimums.clear();
+            self.unanswered = 0;
         } else if is_due {
             self.asked = Some(Instant::now());
+            self.unanswered += 1;
             let read = read(connector.clone(), address.to_owned(), self.shrunk.keys().cloned().collect());
             self.reading.spawn(async { timeout(INTERVAL, read).await.ok()? });
         }
