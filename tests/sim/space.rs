@@ -9,7 +9,9 @@ mod clients;
 mod world;
 
 use kafka_node_core::model::{GIB, MIB, Reserve, Shortage};
-use kafka_node_core::space::quotas::{Brake, Entity, Name, Quotas, Rate, steps};
+use kafka_node_core::space::look::QuotasSeen;
+use kafka_node_core::space::quotas::{Brake, Changes, Entity, Name, Quotas, Rate, steps};
+use kafka_node_core::space::watch::Change;
 
 use self::clients::{Kind, Producer};
 use self::world::{NODES, World};
@@ -148,11 +150,12 @@ fn one_full_disk_is_spared_but_not_the_second() {
     assert_eq!((world.dead(), world.brakings), (1, 0), "{world}");
     world.run(900);
     assert_eq!((world.dead(), world.brakings), (1, 1), "{world}");
-    assert!(says(&world, 2, Shortage::BRAKE_ON, ""));
+    assert!(says(&world, 2, Shortage::BRAKE_ON, "") && says(&world, 1, Shortage::DISK_FULL, "orders-0 needs"));
     // The node that has set the brake never returns.
     world.kill_supervisor(1);
-    world.producers.clear();
-    world.run(70);
+    world.run(100);
+    assert!(world.is_braked(), "its supervisor may only be restarting: {world}");
+    world.run(100);
     assert_eq!(world.quotas, Quotas::new(), "{world}");
 }
 
@@ -204,4 +207,53 @@ fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
     assert!(says(&world, 0, Shortage::BRAKE_LEAKS, "of orders") && says(&world, 0, Shortage::BRAKE_LEAKS, "\"p0\""));
     world.run_with(400, short_retention);
     assert_eq!(world.quotas, [(Entity::client("p0"), 5e4)].into(), "{world}");
+}
+
+#[test]
+fn a_slow_fill_by_many_light_producers_leaves_hours_too() {
+    let mut world = with_producers(World::new(0, LARGE, 11 * GIB), 50, MIB);
+    world.run(5 * 3600);
+    assert_eq!((world.dead(), world.brakings), (0, 1), "{world}");
+}
+
+#[test]
+fn a_node_that_cannot_read_the_others_brakes_at_the_last_moment() {
+    let mut world = runaway(0);
+    world.is_store_down = true;
+    world.run(300);
+    assert_eq!((world.dead(), world.brakings), (0, 1), "{world}");
+}
+
+#[test]
+fn a_disk_that_rests_costs_few_looks_however_full_it_is() {
+    for (free, failures, most) in [(500 * GIB, 0, 1), (GIB, 0, 14), (GIB, 100, 14)] {
+        let mut world = World::new(0, LARGE, free);
+        world.failures = failures;
+        world.run(3600);
+        assert!(world.looks <= most * NODES as u32, "{} looks: {world}", world.looks);
+    }
+}
+
+#[test]
+fn a_clean_up_spares_what_the_next_braking_has_just_saved() {
+    let write = |quotas: &mut Quotas, steps: &[Changes]| {
+        for (entity, value) in steps.iter().flatten() {
+            quotas.remove(entity);
+            quotas.extend(value.map(|value| (entity.clone(), value)));
+        }
+    };
+    let go = |quotas: &mut Quotas, target| write(quotas, &steps(quotas, target, 0));
+    let before = Quotas::from([(Entity::client("p0"), 1e8)]);
+    let mut quotas = before.clone();
+    go(&mut quotas, Brake::On(Rate::CRAWL));
+    go(&mut quotas, Brake::Lifted);
+    let clean_up = Change { from: Brake::Lifted, braking: QuotasSeen::of(&quotas).braking, to: Brake::Off };
+    let again = steps(&quotas, Brake::On(Rate::CRAWL), 0);
+    write(&mut quotas, &again[..1]);
+    let deletions = clean_up.steps(&quotas, 0);
+    write(&mut quotas, &deletions);
+    write(&mut quotas, &again[1..]);
+    go(&mut quotas, Brake::Lifted);
+    go(&mut quotas, Brake::Off);
+    assert_eq!(quotas, before);
 }

@@ -19,6 +19,9 @@ const STEP: Duration = Duration::from_millis(3500);
 const EMERGENCY: Duration = Duration::from_secs(20);
 /// The same for a quota below [`Rate::CRAWL`].
 const LEAK_EMERGENCY: Duration = Duration::from_secs(240);
+/// The same if this many times the quota gets through. So many clients are probably light ones, with short pauses.
+const CROWD: u64 = 32;
+const CROWD_EMERGENCY: Duration = Duration::from_secs(5000);
 /// The demand ends when the quota has held no producer for this long. It outlasts a pause, because the records that
 /// have waited come at full speed.
 pub(super) const CALM: Duration = Duration::from_secs(80);
@@ -46,11 +49,17 @@ pub(super) struct Demand {
 }
 
 impl Demand {
-    /// A demand begins only with proof: producers are about to fill a disk that the cluster needs.
+    /// A demand begins if producers are about to fill a disk that the cluster needs.
     pub(super) fn begin(now: Moment, disk: &Disk, need: Need) -> Option<Demand> {
         let inflow = disk.inflow();
+        let is_needed = match need {
+            Need::Needed => true,
+            // The other replicas get the same records. If they cannot tell, waiting any longer may end all brokers.
+            Need::Unknown => disk.lasts_at(inflow) < EMERGENCY * 2 || disk.sample.free < disk.last_room(),
+            Need::Spare => false,
+        };
         // If mostly other files or a replica that catches up fill it, the brake cannot help.
-        if need != Need::Needed || !disk.is_endangered_by(inflow) || inflow < disk.bytes.rate() / 4.0 {
+        if !is_needed || !disk.is_endangered_by(inflow) || inflow < disk.bytes.rate() / 4.0 {
             return None;
         }
         // A client of other brokers may write much more. So the quota starts as high as the time allows.
@@ -123,13 +132,16 @@ impl Demand {
     fn lower(&self, now: Moment, disk: &Disk, quota: Rate, age: Duration) -> Option<Rate> {
         let half = Rate::up_to(quota.bytes() / 2);
         if quota <= Rate::CRAWL {
-            let left = disk.lasts_at(self.leak(now, disk)?);
-            return Some(if left < LEAK_EMERGENCY && age >= STEP.max(left / 10) { half } else { quota });
+            let leak = self.leak(now, disk)?;
+            let left = disk.lasts_at(leak);
+            let is_crowd = leak > (CROWD * quota.bytes()) as f64;
+            let is_due = left < if is_crowd { CROWD_EMERGENCY } else { LEAK_EMERGENCY };
+            return Some(if is_due && age >= (left / 10).clamp(STEP, CALM) { half } else { quota });
         }
         let bearable = disk.bearable(self.unbraked);
         // The longer mean alone would still show the time before the last step.
         let written = disk.growth.of_producers(WINDOW).min(disk.growth.of_producers(STEP));
-        if written > bearable && disk.lasts_at(written) < EMERGENCY {
+        if written > bearable && disk.lasts_at(written) < EMERGENCY && age >= STEP / 4 {
             return Some(Rate::up_to(quota.bytes() / 4).max(Rate::CRAWL));
         }
         let is_too_high = written > bearable * 1.25 || quota.bytes() as f64 > bearable * 2.0;

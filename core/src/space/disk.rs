@@ -11,6 +11,8 @@ use super::trend::Trend;
 const APPROACH: f64 = 40.0;
 /// Within the margin, the brake waits until this many seconds are left: Kafka checks its retention twice meanwhile.
 const LAST_CALL: f64 = 900.0;
+/// It does not wait that long if a forecast shows that the retention does not keep up.
+const SINKING: Duration = Duration::from_secs(2 * 3600);
 /// Under the brake the margin should last this many seconds, so that an operator has time.
 const HOLD: f64 = 6.0 * 3600.0;
 /// Not even a known saw-tooth may come closer to the end, in seconds.
@@ -94,7 +96,7 @@ impl Disk {
     }
 
     /// Less would not cover what leaks through the lowest quota.
-    fn last_room(&self) -> u64 {
+    pub(super) fn last_room(&self) -> u64 {
         (self.sample.size / 20).min(512 * MIB)
     }
 
@@ -114,7 +116,8 @@ impl Disk {
     /// Whether the disk is about to be full at `rate`.
     pub(super) fn is_endangered_by(&self, rate: f64) -> bool {
         let is_last_call = self.sample.free < self.last_room() || rate * LAST_CALL > self.sample.free as f64;
-        rate > self.bearable(rate) && is_last_call
+        let keeps_sinking = self.bytes.time_left().is_some_and(|left| left < SINKING);
+        rate > self.bearable(rate) && (is_last_call || keeps_sinking)
     }
 
     /// Whether it fills so fast that a decision may be needed soon.
@@ -125,7 +128,7 @@ impl Disk {
     /// Whether the cluster must not count on it. A disk that only the brake keeps from filling stays tight.
     pub(super) fn is_tight(&self) -> bool {
         let is_held = self.unbraked_rate.is_some_and(|rate| self.is_endangered_by(rate * FORESIGHT));
-        self.is_urgent() || self.is_in_margin() || is_held
+        self.is_urgent() || self.is_in_margin() || self.has_few_inodes() || is_held
     }
 
     /// Whether the brake may be what keeps it from filling. A supervisor that has restarted cannot know.

@@ -22,6 +22,8 @@ pub struct Look {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotasSeen {
     pub brake: Brake,
+    /// Rises when a node saves values, which it does before it lowers them.
+    pub braking: u64,
     /// A change was interrupted, or a tool has restored a quota.
     pub is_incomplete: bool,
     /// Some users and client ids whose quota the brake leaves alone.
@@ -61,6 +63,7 @@ impl QuotasSeen {
         let unheld = brake.rate().map(|rate| quotas::unheld(quotas, rate)).unwrap_or_default();
         QuotasSeen {
             brake,
+            braking: quotas::last_braking(quotas),
             is_incomplete: brake.rate().is_some() && !quotas::steps(quotas, brake, 0).is_empty(),
             unheld: unheld.iter().take(3).map(ToString::to_string).collect(),
         }
@@ -73,18 +76,30 @@ impl Look {
     }
 
     pub(super) fn need(&self, place: &Place, disk: &Sample, replicas: &[&Replica]) -> Need {
-        let is_enough = |counts_silent: bool| {
-            let peer = |broker| self.peers.as_ref().and_then(|peers| peers.get(&broker));
-            let lasts =
-                |broker: BrokerId| broker != place.broker && peer(broker).map_or(counts_silent, |it| !it.is_tight);
-            let lasting = |brokers: &[BrokerId]| brokers.iter().filter(|broker| lasts(**broker)).count();
-            let has_quorum = !disk.has_vote || lasting(&place.voters) * 2 > place.voters.len();
-            has_quorum && replicas.iter().all(|it| lasting(&it.in_sync) >= it.needed)
-        };
-        match (is_enough(false), is_enough(true)) {
-            (true, _) => Need::Spare,
-            (false, true) => Need::Unknown,
-            (false, false) => Need::Needed,
+        match [false, true].map(|counts_silent| self.needed_by(place, disk, replicas, counts_silent)) {
+            [None, _] => Need::Spare,
+            [Some(_), None] => Need::Unknown,
+            [Some(_), Some(_)] => Need::Needed,
+        }
+    }
+
+    /// The largest partition that would refuse writes, or else the quorum if that would be lost.
+    pub(super) fn needed_by(
+        &self,
+        place: &Place,
+        disk: &Sample,
+        replicas: &[&Replica],
+        counts_silent: bool,
+    ) -> Option<String> {
+        let peer = |broker| self.peers.as_ref().and_then(|peers| peers.get(&broker));
+        let lasts = |broker: BrokerId| broker != place.broker && peer(broker).map_or(counts_silent, |it| !it.is_tight);
+        let lasting = |brokers: &[BrokerId]| brokers.iter().filter(|broker| lasts(**broker)).count();
+        // A forgotten topic without records is no reason to slow all producers.
+        let served = replicas.iter().filter(|it| it.bytes > 0 && it.in_sync.contains(&place.broker));
+        match served.filter(|it| lasting(&it.in_sync) < it.needed).max_by_key(|it| it.bytes) {
+            Some(Replica { partition: (topic, index), .. }) => Some(format!("the partition {topic}-{index}")),
+            None if disk.has_vote && lasting(&place.voters) * 2 <= place.voters.len() => Some("the quorum".to_owned()),
+            None => None,
         }
     }
 }

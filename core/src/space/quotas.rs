@@ -150,6 +150,11 @@ pub fn steps(quotas: &Quotas, target: Brake, clock: u64) -> Vec<Changes> {
     steps
 }
 
+/// The number under which values were last saved; 0 if there are none.
+pub(super) fn last_braking(quotas: &Quotas) -> u64 {
+    quotas.keys().filter_map(Entity::saves).map(|(number, _)| number).max().unwrap_or(0)
+}
+
 /// The entities that may send more than the brake allows.
 pub fn unheld(quotas: &Quotas, rate: Rate) -> Vec<&Entity> {
     let higher = quotas.iter().filter(|(_, value)| **value > rate.value() && Rate::of_value(**value).is_none());
@@ -161,8 +166,7 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
     let marked = quotas.get(&marker).and_then(|value| Rate::of_value(*value));
     let is_beginning = marked.is_none_or(|rate| rate == Rate::UNLIMITED);
     let saved = saved(quotas);
-    let number =
-        quotas.keys().filter_map(Entity::saves).map(|(number, _)| number.saturating_add(1)).fold(clock, u64::max);
+    let number = last_braking(quotas).saturating_add(1).max(clock);
 
     let mut before = Changes::new();
     let mut lowered = Changes::new();

@@ -37,6 +37,8 @@ struct Trough {
     at: Moment,
     free: u64,
     rise: u64,
+    /// It says nothing about a higher level.
+    highest: u64,
     /// Of the writes before it.
     rate: f64,
 }
@@ -62,7 +64,12 @@ impl Trend {
         let rise = free.saturating_sub(before);
         let was_rising = std::mem::replace(&mut self.is_rising, rise >= self.least_rise);
         if self.is_rising && !was_rising {
-            self.troughs.push(Trough { at: now, free: before, rise, rate: self.rate_of_writes() });
+            self.troughs.push(Trough { at: now, free: before, rise, highest: free, rate: self.rate_of_writes() });
+        }
+        if let Some(last) = self.troughs.last_mut()
+            && self.is_rising
+        {
+            last.highest = free.saturating_add(free.saturating_sub(last.free) / 2);
         }
         self.forget_troughs(now);
         self.recent.push_back((now, free));
@@ -107,7 +114,8 @@ impl Trend {
     /// Whether the disk has recovered from `free` twice by the time `until`. Once may have been an operator.
     fn has_recovered(&self, free: u64, until: Moment) -> bool {
         let rate = self.rate_of_writes();
-        let covers = |it: &&Trough| free >= it.free - (it.rise / 2).min(it.free / 4) && rate <= it.rate * STEEPER;
+        let levels = |it: &Trough| it.free - (it.rise / 2).min(it.free / 4)..=it.highest;
+        let covers = |it: &&Trough| levels(it).contains(&free) && rate <= it.rate * STEEPER;
         self.troughs.iter().filter(|it| it.at <= until).filter(covers).count() >= 2
     }
 
@@ -120,7 +128,7 @@ impl Trend {
         written as f64 / time.as_secs_f64().max(1.0)
     }
 
-    /// Of the two troughs that are closest for their age, the lower one stays.
+    /// The two troughs that are closest for their age become one.
     fn forget_troughs(&mut self, now: Moment) {
         self.troughs.retain(|it| now.since(it.at) < TROUGHS_LAST);
         if self.troughs.len() <= MOST_TROUGHS {
@@ -129,8 +137,10 @@ impl Trend {
         let pairs = self.troughs.iter().zip(self.troughs.iter().skip(1)).enumerate();
         let closest =
             pairs.max_by_key(|(_, (one, next))| now.since(one.at).as_secs() / (next.at.since(one.at).as_secs() + 1));
-        if let Some(higher) = closest.map(|(index, (one, next))| if one.free < next.free { index + 1 } else { index }) {
-            self.troughs.remove(higher);
+        if let Some((index, (one, next))) = closest {
+            let lower = if one.free < next.free { *one } else { *next };
+            let joined = Trough { highest: one.highest.max(next.highest), ..lower };
+            self.troughs.splice(index..index + 2, [joined]);
         }
     }
 }
@@ -178,6 +188,17 @@ mod tests {
             assert!(found[0].0 <= latest && found.len() as u64 == (lasts - found[0].0) / 4, "{lasts}: {:?}", found[0]);
             assert!(found.iter().all(|(second, left)| (second + left).abs_diff(lasts) <= 1), "{lasts}");
         }
+    }
+
+    #[test]
+    fn two_deleted_topics_do_not_excuse_the_next_fall() {
+        let free = |second: u64| match second {
+            0..4700 => 5000 - second,
+            4700..4760 => 5100 - second,
+            4760..9000 => 5000,
+            _ => 14_000 - second,
+        };
+        assert!(alarms(13_000, |second| free(second) * 100 * MIB).iter().any(|(second, _)| *second > 9000));
     }
 
     #[test]

@@ -12,18 +12,19 @@ const MAKE_ROOM: &str = "kafka-node disks shows what uses the space; shorten a r
 const OTHER_FILES: &str = "find them with du -x, and move or delete them; kafka-node disks shows Kafka's share";
 const RESCUE: &str = "if Kafka does not start, run kafka-node disks rescue on each node whose disk is full";
 
-/// `has_demand`: the producers would fill the disk without the brake.
-pub(super) fn of_disk(disk: &Disk, has_demand: bool, is_broker_ready: bool) -> Vec<Shortage> {
+/// `braked_for` is what needs the disk, if the producers would fill it without the brake.
+pub(super) fn of_disk(disk: &Disk, braked_for: Option<&str>, is_broker_ready: bool) -> Vec<Shortage> {
     let name = format!("the disk of {}", disk.name());
     let mut all = Vec::new();
     let left = disk.bytes.time_left();
-    if disk.is_nearly_full() || left.is_some() || (has_demand && disk.may_be_held()) {
+    if disk.is_nearly_full() || left.is_some() || (braked_for.is_some() && disk.may_be_held()) {
         let code = if disk.is_nearly_full() { Shortage::DISK_FULL } else { Shortage::DISK_FILLS };
         let end = left.filter(|left| !left.is_zero()).map(|left| format!(", and is full in about {}", about(left)));
         let (cause, remedy) = cause(disk);
         let room = format!("{} of {} free", size(disk.sample.free), size(disk.sample.size));
         let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.is_released();
-        let text = format!("{name} has {room}{}{cause}", end.unwrap_or_default());
+        let need = braked_for.map(|what| format!("; {what} needs this disk")).unwrap_or_default();
+        let text = format!("{name} has {room}{}{cause}{need}", end.unwrap_or_default());
         all.push(Shortage::new(code, text, if is_down { RESCUE } else { remedy }));
     }
     if disk.has_few_inodes() || disk.inodes.time_left().is_some() {

@@ -3,11 +3,12 @@
 //! No node leads. Each lowers the quota for its own disks, and publishes its demand. Any node raises or lifts the quota
 //! as far as all demands allow, so the brake also ends if the node that has set it never returns.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{BrakeFacts, DiskUse, Moment, Shortage};
+use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Shortage};
 
 use super::demand::{CALM, Demand};
 use super::disk::{Disk, Sample};
@@ -16,13 +17,14 @@ use super::look::{Look, Need, Place, QuotasSeen};
 use super::quotas::{self, Brake, Changes, Quotas, Rate};
 use super::warnings;
 
-/// The time between two looks in danger, while another node brakes, and for a warning.
+/// The time between two looks in danger, while another node brakes, for a forecast, and for a disk that is only full.
 const HASTY: Duration = Duration::from_secs(1);
 const ATTENTIVE: Duration = Duration::from_secs(7);
 const LEISURELY: Duration = Duration::from_secs(60);
+const RARELY: Duration = Duration::from_secs(600);
 /// The quota rises only after this long: another node's demand may be on its way.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The same if the demands cannot be read.
+/// The same if the demands cannot be read, or a supervisor or broker with a demand has gone.
 const BLIND_PATIENCE: Duration = Duration::from_secs(120);
 /// The saved quotas outlast any request that another node has decided on before the brake was lifted.
 const CLEAN_AFTER: Duration = Duration::from_secs(20);
@@ -55,6 +57,7 @@ pub struct Circumstances {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     pub from: Brake,
+    pub braking: u64,
     pub to: Brake,
 }
 
@@ -79,6 +82,12 @@ pub struct Watch {
     /// Why the last request for the quotas has failed.
     failure: Option<String>,
     last_look: Option<Moment>,
+    /// The broker did not tell its sizes at that look.
+    lacks_sizes: bool,
+    /// The demand of each other node, and when it was last read.
+    demands: BTreeMap<BrokerId, (Rate, Moment)>,
+    /// This node's demand when its broker was last ready.
+    last_demand: Option<(Rate, Moment)>,
     tries_left: u8,
     /// The disks were not judged since the broker became ready.
     is_new: bool,
@@ -93,12 +102,17 @@ struct Watched {
     demand: Option<Demand>,
     /// An operator's rescue overrides the switch until then.
     ordered_until: Moment,
+    /// The operator has switched the brake off after the rescue.
+    is_overruled: bool,
+    /// The quorum, or a partition, for which the cluster needs the disk.
+    needed_by: Option<String>,
 }
 
 impl Change {
     /// The requests for the `quotas` as they are now; none if another node has changed the brake meanwhile.
     pub fn steps(self, quotas: &Quotas, clock: u64) -> Vec<Changes> {
-        if Brake::of(quotas) == self.from { quotas::steps(quotas, self.to, clock) } else { Vec::new() }
+        let is_unchanged = Brake::of(quotas) == self.from && quotas::last_braking(quotas) == self.braking;
+        if is_unchanged { quotas::steps(quotas, self.to, clock) } else { Vec::new() }
     }
 }
 
@@ -113,6 +127,9 @@ impl Watch {
             too_low_since: None,
             failure: None,
             last_look: None,
+            lacks_sizes: false,
+            demands: BTreeMap::new(),
+            last_demand: None,
             tries_left: TRIES,
             is_new: true,
             rescued_since: None,
@@ -122,6 +139,9 @@ impl Watch {
 
     /// Does what is due. Returns the pause before the next round, if that cannot wait for the supervisor's tick.
     pub fn round(&mut self, circumstances: Circumstances, site: &mut impl Site) -> Option<Duration> {
+        if self.circumstances.may_brake && !circumstances.may_brake {
+            self.disks.iter_mut().for_each(|it| it.is_overruled = true);
+        }
         self.circumstances = circumstances;
         let samples = site.sample();
         self.add(site.now(), samples);
@@ -129,7 +149,9 @@ impl Watch {
         site.publish(self.findings(site.now()));
         let interval = self.interval()?;
         if self.last_look.is_none_or(|last| site.now().since(last) >= interval) {
-            let look = site.look(self.disks.iter().any(|it| self.is_of_interest(it)));
+            let wants_sizes = self.disks.iter().any(|it| self.is_of_interest(it));
+            let look = site.look(wants_sizes);
+            self.lacks_sizes = wants_sizes && look.replicas.is_none();
             if let Some(change) = self.decide(site.now(), &look) {
                 self.failure = site.change(change).err();
             }
@@ -142,17 +164,25 @@ impl Watch {
         let mut before = std::mem::take(&mut self.disks);
         for sample in samples {
             let known = before.iter().position(|it| it.disk.sample.paths == sample.paths);
-            let new = || Watched { disk: Disk::new(), demand: None, ordered_until: Moment::ZERO };
+            let new = || Watched {
+                disk: Disk::new(),
+                demand: None,
+                ordered_until: Moment::ZERO,
+                is_overruled: false,
+                needed_by: None,
+            };
             let mut watched = known.map_or_else(new, |index| before.swap_remove(index));
             let disk = &mut watched.disk;
             let lacked_bytes = disk.is_nearly_full();
             let lacked_inodes = disk.has_few_inodes();
+            let was_released = disk.is_released();
             disk.add(now, sample, self.quotas.brake.rate().is_some());
             if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
                 self.rooms_made = self.rooms_made.wrapping_add(1);
             }
             if disk.is_released() {
                 watched.ordered_until = now + CALM;
+                watched.is_overruled &= was_released;
             }
             if !self.circumstances.is_broker_ready {
                 watched.demand = None;
@@ -192,10 +222,12 @@ impl Watch {
                 let is_close = disk.lasts_at(disk.bytes.rate()) < Duration::from_secs(300);
                 if disk.is_urgent() && is_close {
                     HASTY
-                } else if demand.is_some() || disk.is_urgent() || !disk.growth.is_measured() {
+                } else if demand.is_some() || disk.is_urgent() || !(disk.growth.is_measured() || self.lacks_sizes) {
                     HASTY * 3
-                } else {
+                } else if disk.bytes.time_left().is_some() {
                     LEISURELY
+                } else {
+                    RARELY
                 }
             });
         let is_braked = self.quotas.brake != Brake::Off || self.circumstances.hears_of_brake;
@@ -208,22 +240,27 @@ impl Watch {
         self.failure = look.quotas.as_ref().err().cloned();
         self.tries_left = if look.quotas.is_ok() { 0 } else { self.tries_left.saturating_sub(1) };
         if let Ok(quotas) = &look.quotas {
-            if quotas.brake != self.quotas.brake {
+            if quotas.brake != self.quotas.brake || quotas.braking != self.quotas.braking {
                 self.quotas_since = now;
                 self.too_low_since = None;
             }
             self.quotas = quotas.clone();
         }
         self.judge_disks(now, look);
+        self.note_demands(now, look);
         let from = look.quotas.as_ref().ok()?.brake;
         self.is_new &= look.replicas.is_none() && self.inherits();
         let to = self.target(now, look);
-        (to != from || (self.quotas.is_incomplete && self.demand(now).is_some())).then_some(Change { from, to })
+        (to != from || (self.quotas.is_incomplete && self.demand(now).is_some())).then_some(Change {
+            from,
+            braking: self.quotas.braking,
+            to,
+        })
     }
 
     fn judge_disks(&mut self, now: Moment, look: &Look) {
         let quota = self.quotas.brake.rate();
-        for Watched { disk, demand, .. } in &mut self.disks {
+        for Watched { disk, demand, needed_by, .. } in &mut self.disks {
             let Some(replicas) = look.replicas_on(&disk.sample) else {
                 // Without sizes a demand stays as it is, but not on a disk with room.
                 demand.take_if(|it| it.is_outdated(now) && !disk.may_be_held());
@@ -231,6 +268,7 @@ impl Watch {
             };
             disk.growth.add(now, disk.sample.free, self.place.broker, &replicas);
             let need = look.need(&self.place, &disk.sample, &replicas);
+            *needed_by = look.needed_by(&self.place, &disk.sample, &replicas, false);
             let is_inherited = self.is_new && !replicas.is_empty();
             *demand = match (*demand, quota) {
                 (Some(demand), Some(quota)) => demand.next(now, disk, need, (quota, self.quotas_since)),
@@ -247,13 +285,24 @@ impl Watch {
         }
     }
 
+    fn note_demands(&mut self, now: Moment, look: &Look) {
+        if !self.is_new {
+            self.last_demand = self.demand(now).map(|rate| (rate, now));
+        }
+        for (broker, peer) in look.peers.iter().flatten() {
+            self.demands.remove(broker);
+            self.demands.extend(peer.demand.map(|bytes| (*broker, (Rate::up_to(bytes), now))));
+        }
+        self.demands.retain(|_, (_, read)| now.since(*read) < BLIND_PATIENCE);
+    }
+
     fn target(&mut self, now: Moment, look: &Look) -> Brake {
         let own = self.demand(now);
         let Brake::On(quota) = self.quotas.brake else {
             let is_old = now.since(self.quotas_since) >= CLEAN_AFTER;
             return own.map_or(if is_old { Brake::Off } else { self.quotas.brake }, Brake::On);
         };
-        let of_peers = look.peers.iter().flatten().filter_map(|(_, peer)| peer.demand).map(Rate::up_to);
+        let of_peers = self.demands.values().map(|(rate, _)| *rate);
         let allowed = of_peers.chain(own).min();
         if allowed.is_some_and(|allowed| allowed <= quota) {
             self.too_low_since = None;
@@ -267,7 +316,7 @@ impl Watch {
     }
 
     fn may_brake_for(&self, now: Moment, watched: &Watched) -> bool {
-        self.circumstances.may_brake || now < watched.ordered_until
+        self.circumstances.may_brake || (now < watched.ordered_until && !watched.is_overruled)
     }
 
     fn demand(&self, now: Moment) -> Option<Rate> {
@@ -277,8 +326,12 @@ impl Watch {
     fn findings(&self, now: Moment) -> Findings {
         let quota = self.quotas.brake.rate();
         let mut shortages = Vec::from_iter(quota.map(warnings::brake_on));
-        for watched @ Watched { disk, demand, .. } in &self.disks {
-            shortages.extend(warnings::of_disk(disk, demand.is_some(), self.circumstances.is_broker_ready));
+        for watched @ Watched { disk, demand, needed_by, .. } in &self.disks {
+            let is_ready = self.circumstances.is_broker_ready;
+            shortages.extend(warnings::of_disk(disk, demand.and(needed_by.as_deref()), is_ready));
+            if is_ready && self.lacks_sizes && quota.is_none() && disk.is_endangered_by(disk.bytes.rate()) {
+                shortages.push(warnings::failed(disk, "its broker does not tell the sizes of its partitions"));
+            }
             let Some(demand) = demand else { continue };
             if !self.may_brake_for(now, watched) {
                 shortages.extend(quota.is_none().then(|| warnings::switched_off(disk)));
@@ -289,10 +342,15 @@ impl Watch {
             }
         }
         let is_starting = self.rescued_since.is_some_and(|since| now.since(since) < START_LIMIT);
+        let earlier = self.last_demand.filter(|(_, at)| self.is_new && now.since(*at) < BLIND_PATIENCE);
         let is_tight = |it: &Watched| it.disk.is_tight() || (it.demand.is_some() && it.disk.may_be_held());
         let brake = BrakeFacts {
             is_tight: self.disks.iter().any(is_tight),
-            demand: self.demand(now).or(is_starting.then_some(Rate::CRAWL)).map(Rate::bytes),
+            demand: self
+                .demand(now)
+                .or(earlier.map(|(rate, _)| rate))
+                .or(is_starting.then_some(Rate::CRAWL))
+                .map(Rate::bytes),
             quota: quota.map(Rate::bytes),
         };
         let disks = self.disks.iter().map(|it| it.disk.usage()).collect();

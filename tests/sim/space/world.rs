@@ -42,6 +42,8 @@ pub struct World {
     pub may_brake: bool,
     /// How many requests of a hundred fail, perhaps halfway.
     pub failures: u64,
+    pub is_store_down: bool,
+    pub looks: u32,
     pub brakings: u32,
     pub codes: BTreeSet<String>,
     seed: u64,
@@ -64,6 +66,8 @@ impl World {
             rng: Rng::new(seed),
             may_brake: true,
             failures: 0,
+            is_store_down: false,
+            looks: 0,
             brakings: 0,
             codes: BTreeSet::new(),
             seed,
@@ -187,10 +191,18 @@ impl Site for At<'_> {
     fn sample(&mut self) -> Vec<Sample> {
         let node = &self.world.nodes[self.n];
         let paths = vec!["/data".to_owned()];
-        vec![Sample { paths, size: node.size, free: node.free(), reserve: node.reserve, ..Sample::default() }]
+        vec![Sample {
+            paths,
+            size: node.size,
+            free: node.free(),
+            reserve: node.reserve,
+            has_vote: true,
+            ..Sample::default()
+        }]
     }
 
     fn look(&mut self, replicas: bool) -> Look {
+        self.world.looks += 1;
         let [has_quotas, has_peers, has_replicas] = [(); 3].map(|()| self.succeeds());
         let nodes = self.world.nodes.iter().enumerate();
         let peers = nodes.clone().filter(|(n, _)| *n != self.n).filter_map(|(n, node)| Some((id(n), node.presence?)));
@@ -201,10 +213,17 @@ impl Site for At<'_> {
             in_sync: nodes.filter(|(_, node)| !node.is_dead && !node.is_behind).map(|(n, _)| id(n)).collect(),
             needed: 2,
         };
+        let unused = Replica {
+            partition: ("test".to_owned(), 0),
+            bytes: 0,
+            in_sync: vec![id(self.n)],
+            needed: 1,
+            ..replica.clone()
+        };
         Look {
             quotas: if has_quotas { Ok(QuotasSeen::of(&self.world.quotas)) } else { Err("no reply".to_owned()) },
-            peers: (has_peers && self.world.dead() < 2).then(|| peers.collect()),
-            replicas: (has_replicas && replicas).then(|| vec![replica]),
+            peers: (has_peers && !self.world.is_store_down && self.world.dead() < 2).then(|| peers.collect()),
+            replicas: (has_replicas && replicas).then(|| vec![replica, unused]),
         }
     }
 
