@@ -10,6 +10,13 @@ use super::BrokerId;
 /// Values by key. A value that the broker hides is empty: a password, or the value of a key that it does not know.
 pub type Settings = BTreeMap<String, String>;
 
+/// Kafka's `ClientQuotaEntity`: a name for each kind, such as [`QUOTA_USER`]. `None` is the default of that kind.
+pub type QuotaEntity = BTreeMap<String, Option<String>>;
+/// The new value of one key; `None` removes it.
+pub type QuotaChange = (QuotaEntity, Option<f64>);
+pub const QUOTA_USER: &str = "user";
+pub const QUOTA_CLIENT: &str = "client-id";
+
 /// What has settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

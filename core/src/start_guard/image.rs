@@ -1,12 +1,12 @@
-//! What a KRaft metadata log says about partitions, settings and features, and about which brokers are fenced. `metadata_copy` feeds it the
-//! records.
+//! What a KRaft metadata log says about partitions, settings, quotas and features, and about which brokers are fenced.
+//! `metadata_copy` feeds it the records.
 //!
 //! No library decodes these records. Their fields are those of `metadata/src/main/resources/common/metadata/*.json` in
 //! Kafka 3.3 to 4.4. All other types of records are skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::settings::Settings;
+use crate::model::settings::{QuotaEntity, Settings};
 use crate::model::{BrokerId, DirectoryId, Fields};
 
 use super::copies::PartitionState;
@@ -24,6 +24,7 @@ const FENCE_BROKER: u32 = 7;
 const UNFENCE_BROKER: u32 = 8;
 pub(crate) const REMOVE_TOPIC: u32 = 9;
 const FEATURE_LEVEL: u32 = 12;
+const CLIENT_QUOTA: u32 = 14;
 const REGISTRATION_CHANGE: u32 = 17;
 pub(crate) const NO_OP: u32 = 20;
 
@@ -55,6 +56,8 @@ pub struct Image {
     /// By the id of the node; the empty one stands for all.
     pub(crate) node_settings: BTreeMap<String, Settings>,
     pub(crate) features: BTreeMap<String, i16>,
+    /// By their key.
+    quotas: BTreeMap<String, BTreeMap<QuotaEntity, f64>>,
     unfenced: BTreeSet<BrokerId>,
 }
 
@@ -103,6 +106,7 @@ impl Image {
             PARTITION => self.add_partition(fields, version)?,
             PARTITION_CHANGE => self.change_partition(fields)?,
             CONFIG => self.change_setting(fields)?,
+            CLIENT_QUOTA if version == 0 => self.change_quota(fields)?,
             FEATURE_LEVEL => drop(self.features.insert(text(fields)?, fields.short(WHAT)?)),
             REGISTER_BROKER => self.register_broker(fields, version)?,
             UNREGISTER_BROKER | FENCE_BROKER => drop(self.unfenced.remove(&broker(fields)?)),
@@ -136,6 +140,11 @@ impl Image {
     /// The settings that each topic has of its own.
     pub fn into_topic_settings(self) -> BTreeMap<String, Settings> {
         self.topic_settings
+    }
+
+    /// The value of `key` for each entity that has it.
+    pub fn quotas(&self, key: &str) -> Vec<(QuotaEntity, f64)> {
+        self.quotas.get(key).cloned().into_iter().flatten().collect()
     }
 
     /// The id of each topic, by its name.
@@ -211,9 +220,25 @@ impl Image {
         };
         let key = text(fields)?;
         // Null removes a setting. An empty text is a value: as a `cleanup.policy` it keeps all records.
-        match fields.varint(WHAT)?.checked_sub(1) {
+        match nullable_text(fields)? {
             None => settings.remove(&key),
-            Some(length) => settings.insert(key, String::from_utf8_lossy(fields.bytes(length, WHAT)?).into_owned()),
+            Some(value) => settings.insert(key, value),
+        };
+        Ok(())
+    }
+
+    fn change_quota(&mut self, fields: &mut Fields<'_>) -> Result<(), String> {
+        let mut entity = QuotaEntity::new();
+        for _ in 0..fields.compact(WHAT)? {
+            entity.insert(text(fields)?, nullable_text(fields)?);
+            fields.tags()?;
+        }
+        let quotas = self.quotas.entry(text(fields)?).or_default();
+        let value = f64::from_be_bytes(fields.take(WHAT)?);
+        let [removes] = fields.take(WHAT)?;
+        match removes {
+            0 => quotas.insert(entity, value),
+            _ => quotas.remove(&entity),
         };
         Ok(())
     }
@@ -270,6 +295,11 @@ impl Topic {
 
 fn text(fields: &mut Fields<'_>) -> Result<String, String> {
     fields.compact_text(WHAT).map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+}
+
+fn nullable_text(fields: &mut Fields<'_>) -> Result<Option<String>, String> {
+    let Some(length) = fields.varint(WHAT)?.checked_sub(1) else { return Ok(None) };
+    Ok(Some(String::from_utf8_lossy(fields.bytes(length, WHAT)?).into_owned()))
 }
 
 fn broker(fields: &mut Fields<'_>) -> Result<BrokerId, String> {

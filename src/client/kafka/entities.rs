@@ -9,18 +9,15 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{self as api, ApiKey};
 
-use crate::client::zookeeper::config_znode::ConfigZnode;
+use crate::client::zookeeper::config_znode::{ConfigZnode, DEFAULT, decoded};
 
 use super::broker::{Api, BrokerClient, KafkaError};
+use super::quotas::DESCRIBE as QUOTAS;
 
-/// Since Kafka 2.6.
-const QUOTAS: Api = (ApiKey::DescribeClientQuotas, 0, 1);
 /// Since Kafka 2.7.
 const LOGINS: Api = (ApiKey::DescribeUserScramCredentials, 0, 0);
 /// The kinds of entities, and their directories in ZooKeeper.
 const KINDS: [(&str, &str); 3] = [("user", "users"), ("client-id", "clients"), ("ip", "ips")];
-/// The name of an entity that stands for all without settings of their own.
-const DEFAULT: &str = "<default>";
 /// SCRAM mechanisms by their number in the protocol.
 const MECHANISMS: [&str; 3] = ["unknown mechanism", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
@@ -51,18 +48,6 @@ pub fn of_zookeeper(znodes: &BTreeMap<String, String>) -> Entities {
         }
     }
     all
-}
-
-/// ZooKeeper's names of entities are encoded as in a URL.
-pub(super) fn decoded(name: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
-    while let [first, tail @ ..] = rest {
-        let digits = tail.get(..2).filter(|_| *first == b'%').and_then(|digits| str::from_utf8(digits).ok());
-        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &tail[2..] } else { tail };
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 impl BrokerClient {

@@ -9,8 +9,10 @@ use std::time::Duration;
 use kafka_protocol::messages::{self as api, ApiKey};
 use serde_json::Value;
 
+use crate::client::zookeeper::config_znode::decoded;
+
 use super::broker::{Api, BrokerClient, KafkaError};
-use super::entities::{Entities, decoded};
+use super::entities::Entities;
 use super::requests::Reason;
 
 /// The znodes of literal and of prefixed ACLs.

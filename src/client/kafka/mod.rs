@@ -22,6 +22,7 @@ pub(crate) mod metadata_log;
 pub(crate) mod pool;
 pub mod prober;
 pub mod quorum;
+mod quotas;
 pub mod replicas;
 pub mod requests;
 pub mod rights;

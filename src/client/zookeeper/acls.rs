@@ -140,7 +140,7 @@ fn of_world(acls: &[Acl]) -> Option<Permission> {
     acls.iter().find(|acl| acl.scheme() == "world").map(Acl::permission)
 }
 
-fn wanted(path: &str, protects: bool) -> Vec<Acl> {
+pub(super) fn wanted(path: &str, protects: bool) -> Vec<Acl> {
     let world = |permission| Acl::new_const(permission, "world", "anyone");
     let own = Acl::new_const(Permission::ALL, "auth", "");
     match protects {
