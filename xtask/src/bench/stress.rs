@@ -7,6 +7,7 @@
 
 mod dead_disk;
 mod disk;
+mod full_disks;
 mod machines;
 mod nodes;
 mod outages;
@@ -34,7 +35,8 @@ use nodes::{Layout, Nodes};
 use situations::{SITUATIONS, Situation};
 use table::Row;
 
-const PROGRAMS: [fetch::Program; 8] = [
+const PROGRAMS: [fetch::Program; 9] = [
+    fetch::KCAT,
     ("ip", "iproute2", "iproute"),
     ("unshare", "util-linux", "util-linux"),
     ("nsenter", "util-linux", "util-linux"),

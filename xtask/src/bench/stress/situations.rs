@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 
 use super::dead_disk::dead_disk;
+use super::full_disks::all_disks_fill;
 use super::machines::{self, ADDRESSES, NAMES};
 use super::nodes::{Layout, MAX_CONNECTIONS};
 use super::outages::{cut_link, dead_leader, dead_machine};
@@ -62,7 +63,7 @@ const STOP: (u64, u64) = (130, 115);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 21] = [
+pub const SITUATIONS: [Situation; 22] = [
     // It is first because it needs a new cluster: every producer counts from 0, so older records would hide a loss.
     situation("dead-disk", "a power cut kills one disk, whose broker is up first", BOTH, (180, 120), dead_disk),
     situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
@@ -86,6 +87,7 @@ pub const SITUATIONS: [Situation; 21] = [
     outage("dead-machine", "a machine vanishes", BOTH, (25, 20), dead_machine),
     outage("cut-link", "one node has no link to the active controller's", KRAFT, (6, 6), cut_link),
     outage("dead-leader", "the active controller's machine vanishes", KRAFT, (25, 20), dead_leader),
+    situation("all-disks-fill", "all disks fill", BOTH, (180, 120), all_disks_fill),
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
     situation("certificate", "starts after ZooKeeper got a key of P-521", TLS, START, certificate),

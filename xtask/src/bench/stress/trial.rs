@@ -31,6 +31,7 @@ const QUOTED: usize = 240;
 /// A situation while it is measured. Nodes are given by their index.
 pub struct Trial<'a, 'n> {
     pub nodes: &'a mut Nodes<'n>,
+    pub servers: &'a Fetched,
     pub clients: &'a Fetched,
     /// How long the situation lasts.
     pub time: Duration,
@@ -40,6 +41,8 @@ pub struct Trial<'a, 'n> {
     pub own_connections: u64,
     /// How often a broker has disappeared from the metadata.
     pub dropped: usize,
+    /// Of the producers that the situation itself runs.
+    pub failed_sends: u64,
     pub notes: Vec<String>,
     /// The situation is not undone, so the cluster is not expected to recover.
     pub is_final: bool,
@@ -65,11 +68,13 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
     let mut trial = Trial {
         jvms: nodes.jvms().into_iter().collect(),
         nodes,
+        servers: bench.servers,
         clients: bench.clients,
         time: situation.time(bench.options.short),
         witness,
         own_connections: 0,
         dropped: 0,
+        failed_sends: 0,
         notes: Vec::new(),
         is_final: false,
         stops_nodes: false,
@@ -94,7 +99,7 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
     let row = Row {
         situation: situation.name.to_owned(),
         gap: (!trial.is_final).then(|| gap.seconds()),
-        failed: u64::try_from(trial.load.written().failed.len())?,
+        failed: u64::try_from(trial.load.written().failed.len())? + trial.failed_sends,
         restarts: u64::try_from(trial.jvms.len() - before.len())?,
         leader_changes: trial.leader_changes,
         note: trial.notes.join("; "),
