@@ -10,6 +10,7 @@ mod ensemble;
 mod entries;
 mod faults;
 mod former;
+mod full_disks;
 mod growth;
 mod jobs;
 mod last_copy;

@@ -1,0 +1,289 @@
+//! Producers fill the disks of all nodes twice: the brake keeps the brokers running, and without the brake
+//! `kafka-node disks rescue` brings them back.
+
+mod flood;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::fcntl::posix_fallocate;
+use nix::sys::statvfs::statvfs;
+use serde_json::Value;
+
+use self::flood::{Flood, PRODUCERS, TOPIC};
+use super::combined;
+use crate::budget;
+use crate::cluster::bed::{Bed, pid_of};
+use crate::cluster::claims::say;
+use crate::cluster::{JAVA_11, ready};
+use crate::pause::pause_between_commands;
+
+const NODES: [usize; 3] = [1, 2, 3];
+/// What the ballast leaves free. It lasts 90 s, so the warning comes before the brake, and a shorter retention frees
+/// more than half of the disk.
+const ROOM: u64 = 360_000_000;
+/// For one step, beside other tests.
+const LIMIT: Duration = Duration::from_secs(360);
+/// Without a brake, the waiting producers would fill a released reserve several times in this time.
+const HOLD: Duration = Duration::from_secs(20);
+const OWN_QUOTAS: [&str; 3] = [
+    "client-id shipper producer_byte_rate 30000000",
+    "user default producer_byte_rate 50000000",
+    "client-id shipper consumer_byte_rate 40000000",
+];
+
+#[test]
+fn combined_nodes_brake_their_producers_and_are_rescued_without_the_brake() {
+    budget::take(4, 600);
+    fill_twice(combined::bed("127.0.231", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true"), None);
+}
+
+#[test]
+fn nodes_with_zookeeper_brake_their_producers_and_are_rescued_without_the_brake() {
+    budget::take(6, 600);
+    fill_twice(Bed::new("127.0.232", 3, JAVA_11, ""), Some("zookeeper"));
+}
+
+mod variants {
+    use super::*;
+    use crate::cluster::bed::QUICK;
+    use crate::cluster::long::securing;
+
+    #[test]
+    fn secured_nodes_brake_their_producers_and_are_rescued_without_the_brake() {
+        budget::take(4, 600);
+        let bed = combined::bed("127.0.233", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true");
+        securing::set_key(&bed);
+        securing::create_bundles(&bed);
+        fill_twice(bed, None);
+    }
+
+    #[test]
+    fn nodes_with_separate_controllers_brake_their_producers_and_are_rescued_without_the_brake() {
+        budget::take(6, 600);
+        let bed = combined::bed("127.0.234", "KAFKA_NODE_TEST_KAFKA_3_HOME", &format!("heap = '128m'\n{QUICK}"));
+        fill_twice(bed, Some("controller"));
+    }
+}
+
+/// `member` is the section of a quorum member that has its own JVM. It shares the broker's disk.
+fn fill_twice(bed: Bed, member: Option<&str>) {
+    let disks = Disks::mount(&bed, member);
+    let mut story = Story { flood: Flood::new(&bed), bed, disks, brokers: None, begun: Instant::now() };
+    story.bed.start_all();
+    story.brokers = Some(story.pids());
+    for quota in OWN_QUOTAS {
+        story.flood.ask(&format!("quota {quota}"));
+    }
+    let mut quotas = String::new();
+    story.until("the operator has quotas", || {
+        quotas = story.flood.ask("quotas");
+        quotas.split(';').count() == OWN_QUOTAS.len()
+    });
+    story.until_all("the reserves exist", has_reserve);
+    story.disks.add_ballast();
+    story.flood.ask("start");
+
+    the_brake_holds(&mut story);
+    room_ends_the_brake(&story, &quotas);
+    a_full_cluster_is_rescued(&mut story);
+    room_ends_the_brake(&story, &quotas);
+}
+
+fn the_brake_holds(story: &mut Story) {
+    story.until_why(1, &["disk-fills", TOPIC]);
+    story.until_why(2, &["brake-on"]);
+    story.run(3, "disks --json", TOPIC);
+    story.bed.restart_supervisor(1);
+    story.bed.until(1, "ready again", LIMIT, ready);
+    story.until_all("the quota is at most 64 kB/s", |status| brake(status).is_some_and(|rate| rate <= 64 << 10));
+    story.run(1, "verify", "");
+    story.until_consumed();
+}
+
+fn room_ends_the_brake(story: &Story, quotas: &str) {
+    story.flood.ask("set retention.bytes 2000000");
+    story.print("the retention is shorter");
+    for producer in PRODUCERS {
+        story.until(&format!("{producer} writes at speed"), || story.flood.figures()[producer]["at_speed"] == true);
+    }
+    story.until_all("the reserves exist", has_reserve);
+    story.until_all("the brake is off", |status| ready(status) && brake(status).is_none());
+    story.until(&format!("the quotas are {quotas}"), || story.flood.ask("quotas") == quotas);
+    story.until_consumed();
+    let figures = story.flood.figures();
+    assert!(PRODUCERS.iter().all(|producer| figures[producer]["failed"] == 0), "{figures}");
+}
+
+fn a_full_cluster_is_rescued(story: &mut Story) {
+    story.run(1, "watchdog off --cluster --because test", "");
+    story.flood.ask("set retention.bytes -1");
+    story.until_why(2, &["brake-unused"]);
+    story.brokers = None;
+    // The last broker may keep running, because it accepts no records alone.
+    let mut down = Vec::new();
+    story.until("at least two brokers are down", || {
+        down = Vec::from_iter(NODES.into_iter().filter(|n| story.pid(*n).is_none()));
+        down.len() >= 2
+    });
+    story.until_why(down[0], &["kafka-node disks rescue"]);
+    let (_, said) = say(&story.bed, down[0], &["disks"]);
+    assert!(said.contains(TOPIC), "{said}");
+
+    let bed = &story.bed;
+    let rescues = thread::scope(|scope| {
+        let commands = NODES.map(|n| scope.spawn(move || say(bed, n, &["disks", "rescue", "--yes"])));
+        commands.map(|command| command.join().expect("a command"))
+    });
+    for (n, (is_ok, said)) in NODES.into_iter().zip(rescues) {
+        assert!(is_ok || !down.contains(&n), "the rescue of kafkanode{n}: {said}\n{}", story.diagnostics());
+    }
+    story.until_all("all nodes are ready under the brake", |status| ready(status) && brake(status).is_some());
+    story.brokers = Some(story.pids());
+    let rescued = Instant::now();
+    story.until_consumed();
+    story.until("the brake has held the waiting producers", || rescued.elapsed() >= HOLD);
+}
+
+fn brake(status: &Value) -> Option<u64> {
+    status["figures"]["brake"].as_u64()
+}
+
+fn has_reserve(status: &Value) -> bool {
+    status["figures"]["space"][0]["reserve"]["state"] == "kept"
+}
+
+/// The fields are dropped in this order: clients, nodes, disks.
+struct Story {
+    flood: Flood,
+    bed: Bed,
+    disks: Disks,
+    /// The pids of the brokers while none may exit.
+    brokers: Option<[Option<u64>; 3]>,
+    begun: Instant,
+}
+
+impl Story {
+    /// Waits for a fact, and prints its time.
+    #[track_caller]
+    fn until(&self, what: &str, mut fact: impl FnMut() -> bool) {
+        let begun = Instant::now();
+        loop {
+            let is_so = fact();
+            let has_brokers = self.brokers.is_none_or(|pids| pids == self.pids());
+            assert!(has_brokers, "a broker has exited before: {what}\n{}", self.diagnostics());
+            if is_so {
+                return self.print(what);
+            }
+            if begun.elapsed() > LIMIT {
+                println!("not in {LIMIT:?}: {what}\n{}", self.diagnostics());
+                panic!("not in {LIMIT:?}: {what}; quotas: {}", self.flood.ask("quotas"));
+            }
+            pause_between_commands();
+        }
+    }
+
+    #[track_caller]
+    fn until_all(&self, what: &str, fact: impl Fn(&Value) -> bool) {
+        self.until(what, || NODES.iter().all(|n| fact(&self.bed.status(*n))));
+    }
+
+    #[track_caller]
+    fn until_why(&self, n: usize, wanted: &[&str]) {
+        let mut said = String::new();
+        self.until(&format!("why names {}", wanted.join(" and ")), || {
+            let output = self.bed.command(n).arg("why").output().expect("kafka-node why");
+            said = String::from_utf8_lossy(&output.stdout).into_owned();
+            let unwrapped = Vec::from_iter(said.split_whitespace()).join(" ");
+            wanted.iter().all(|words| unwrapped.contains(words))
+        });
+        println!("{said}");
+    }
+
+    /// The first round may have begun earlier.
+    #[track_caller]
+    fn until_consumed(&self) {
+        let rounds = || self.flood.figures()["rounds"].as_u64().expect("a number");
+        let before = rounds();
+        self.until("the consumer reads all partitions and commits", || rounds() >= before + 2);
+    }
+
+    #[track_caller]
+    fn run(&self, n: usize, command: &str, wanted: &str) {
+        let (is_ok, said) = say(&self.bed, n, &Vec::from_iter(command.split(' ')));
+        assert!(is_ok && said.contains(wanted), "{command}: {said}\n{}", self.diagnostics());
+    }
+
+    fn pid(&self, n: usize) -> Option<u64> {
+        pid_of(&self.bed.until(n, "responding", LIMIT, |status| !status.is_null()), "kafka")
+    }
+
+    fn pids(&self) -> [Option<u64>; 3] {
+        NODES.map(|n| self.pid(n))
+    }
+
+    fn print(&self, what: &str) {
+        println!("{:4} s: {what} ({})", self.begun.elapsed().as_secs(), self.state());
+    }
+
+    fn state(&self) -> String {
+        let free = NODES.map(|n| self.disks.free(n) >> 20);
+        let quotas = NODES.map(|n| brake(&self.bed.status(n)));
+        format!("free MB {free:?}, brake {quotas:?}, clients {}", self.flood.figures())
+    }
+
+    fn diagnostics(&self) -> String {
+        format!("{}\n{}", NODES.map(|n| self.bed.story(n)).join("\n"), self.state())
+    }
+}
+
+/// A file system of 600 MB for each node.
+struct Disks(tempfile::TempDir);
+
+impl Disks {
+    fn mount(bed: &Bed, member: Option<&str>) -> Disks {
+        let disks = Disks(tempfile::Builder::new().prefix("kafka-node-disks-").tempdir().expect("a directory"));
+        for disk in NODES.map(|n| disks.path(n)) {
+            fs::create_dir(&disk).expect("a mount point");
+            let mut mount = Command::new("mount");
+            mount.args(["-t", "tmpfs", "-o", "size=600m,mode=755", "tmpfs"]).arg(&disk);
+            assert!(mount.status().expect("mount").success(), "this test needs root");
+            ["kafka", "member"].iter().for_each(|name| fs::create_dir(disk.join(name)).expect("a data directory"));
+        }
+        let root = disks.0.path().display();
+        let member = member.map(|section| format!("{section}.data_dir = '{root}/{{node}}/member'")).unwrap_or_default();
+        let text = format!(
+            "{member}\n[kafka]\nlog_dirs = ['{root}/{{node}}/kafka']\n[kafka.properties]\n\
+             offsets.topic.num.partitions = 3\nlog.segment.bytes = 4194304\n\
+             log.retention.check.interval.ms = 1000\nlog.segment.delete.delay.ms = 1000\n"
+        );
+        fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+        fs::write(bed.config().with_file_name("conf.d/small.toml"), text).expect("a drop-in");
+        disks
+    }
+
+    fn add_ballast(&self) {
+        for n in NODES {
+            let file = fs::File::create(self.path(n).join("ballast")).expect("a file");
+            posix_fallocate(file, 0, i64::try_from(self.free(n) - ROOM).expect("a size")).expect("ballast");
+        }
+    }
+
+    fn free(&self, n: usize) -> u64 {
+        let space = statvfs(&self.path(n)).expect("a file system");
+        space.blocks_available() * space.fragment_size()
+    }
+
+    fn path(&self, n: usize) -> PathBuf {
+        self.0.path().join(format!("kafkanode{n}"))
+    }
+}
+
+impl Drop for Disks {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").args(NODES.map(|n| self.path(n))).status();
+    }
+}
