@@ -10,7 +10,7 @@ use crate::model::settings::{QUOTA_CLIENT, QUOTA_USER, QuotaChange, QuotaEntity}
 use super::acls::{USERS, wanted};
 use super::config_znode::{ConfigZnode, DEFAULT, decoded, encoded};
 use super::session::ZooKeeperError;
-use super::znode::{self, AT_ONCE, created, read_all};
+use super::znode::{self, AT_ONCE, read_all};
 
 const CONFIG: &str = "/config";
 const CLIENTS: &str = "/config/clients";
@@ -66,13 +66,15 @@ async fn children(client: &Client, parents: &[String]) -> Result<Vec<String>, Er
     Ok(paths)
 }
 
-/// Makes the changes of a key with whole numbers. Each one is a transaction with its notification to the brokers.
+/// Makes the changes of a key with whole numbers, and notifies the brokers of each. That is no transaction, because
+/// ZooKeeper 3.4 does not understand how the client creates a znode in one.
 pub(crate) async fn write(
     client: &Client,
     key: &str,
     changes: &[QuotaChange],
     protects: bool,
 ) -> Result<(), ZooKeeperError> {
+    make_parents(client, NOTIFICATION, protects).await?;
     for change in changes {
         loop {
             client.sync(CONFIG).await?;
@@ -94,20 +96,21 @@ async fn write_one(
     let name = entity_path(entity);
     let path = format!("{CONFIG}/{name}");
     let znode = znode::read(client, &path).await?;
-    let Some(data) = changed(ConfigZnode::parse(&path, &znode.data)?, key, *value) else { return Ok(()) };
-    let mut writer = client.new_multi_writer();
-    if let Some(stat) = znode.stat {
-        writer.add_set_data(&path, data.as_bytes(), Some(stat.version))?;
-    } else {
-        make_parents(client, &path, protects).await?;
-        make_parents(client, NOTIFICATION, protects).await?;
-        let acls = wanted(&path, protects);
-        writer.add_create(&path, data.as_bytes(), &CreateMode::Persistent.with_acls(Acls::new(&acls)))?;
+    match (changed(ConfigZnode::parse(&path, &znode.data)?, key, *value), znode.stat) {
+        // An earlier try may have failed before its notification.
+        (None, _) => {}
+        (Some(data), Some(stat)) => drop(client.set_data(&path, data.as_bytes(), Some(stat.version)).await?),
+        (Some(data), None) => {
+            make_parents(client, &path, protects).await?;
+            create(client, &path, data.as_bytes(), CreateMode::Persistent, protects).await?;
+        }
     }
     let notification = json!({ "version": 2, "entity_path": name }).to_string();
-    writer.add_create(NOTIFICATION, notification.as_bytes(), &created(CreateMode::PersistentSequential, protects))?;
-    writer.commit().await.map_err(Error::from)?;
-    Ok(())
+    Ok(create(client, NOTIFICATION, notification.as_bytes(), CreateMode::PersistentSequential, protects).await?)
+}
+
+async fn create(client: &Client, path: &str, data: &[u8], mode: CreateMode, protects: bool) -> Result<(), Error> {
+    client.create(path, data, &mode.with_acls(Acls::new(&wanted(path, protects)))).await.map(drop)
 }
 
 /// The new content; `None` if the znode has this value.
@@ -127,9 +130,8 @@ async fn make_parents(client: &Client, path: &str, protects: bool) -> Result<(),
             continue;
         }
         let data = if entity_at(parent).is_some() { NO_SETTINGS } else { &[] };
-        let acls = wanted(parent, protects);
-        match client.create(parent, data, &CreateMode::Persistent.with_acls(Acls::new(&acls))).await {
-            Ok(_) | Err(Error::NodeExists) => {}
+        match create(client, parent, data, CreateMode::Persistent, protects).await {
+            Ok(()) | Err(Error::NodeExists) => {}
             Err(error) => return Err(error),
         }
     }
