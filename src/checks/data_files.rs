@@ -27,7 +27,7 @@ const REPORTED: usize = 20;
 /// Length in bytes of the `FileHeader` of a transaction log: magic, version and database id (ZooKeeper 3.4 to 3.9).
 const LOG_HEADER: usize = 16;
 /// Kafka's checkpoint files in a log directory.
-const CHECKPOINTS: [&str; 4] = [
+pub(crate) const CHECKPOINTS: [&str; 4] = [
     "cleaner-offset-checkpoint",
     "log-start-offset-checkpoint",
     "recovery-point-offset-checkpoint",
@@ -166,7 +166,7 @@ pub(crate) fn not_partitions(path: &Path) -> Vec<PathBuf> {
 }
 
 /// Whether Kafka treats a directory of this name as a partition, or ignores it.
-fn kafka_accepts(name: &str) -> bool {
+pub(crate) fn kafka_accepts(name: &str) -> bool {
     const CHANGING: [&str; 3] = ["-delete", "-future", "-stray"];
     // `topic-0.UNIQUEID-delete`: a partition that is being deleted or moved.
     let whole = match CHANGING.iter().any(|end| name.ends_with(end)) {

@@ -16,6 +16,7 @@ pub mod check;
 mod child;
 mod cluster_status;
 mod common;
+mod disks;
 mod display;
 mod history;
 mod import;
@@ -181,6 +182,16 @@ Exit codes:
         #[arg(long)]
         json: bool,
     },
+    /// Show the disks of all nodes, and the topics that fill them
+    ///
+    /// Lists the ten largest and the ten fastest growing topics with their retention. Sizes include all replicas; the
+    /// growth is measured for 3 s. If this node's broker does not run, it reads the directories, which may need root.
+    /// If a disk runs out, it prints a command that shortens a retention, but changes nothing.
+    #[command(after_help = "\
+Exit codes:
+  0   printed, also if a disk is full or some nodes do not respond
+  69  neither a disk nor a topic could be read")]
+    Disks(disks::DisksArgs),
     /// Show past starts, crashes, kills and stops on this node
     ///
     /// kafka-node need not run.
@@ -514,6 +525,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Status(args) => with_paths(&line.source, |node| status::status(&node, args)),
         Command::Support(args) => with_paths(&line.source, |node| support::support(&line.source, &node, args)),
         Command::Why { json } => with_paths(&line.source, |node| why::why(&node, json)),
+        Command::Disks(args) => with_running(&line.source, |config| disks::disks(&config, &args)),
         Command::History(args) => with_paths(&line.source, |node| history::history(&node.state_dir, &args)),
         Command::Timeline(args) => with_paths(&line.source, |node| {
             timeline::timeline(&node.name, &node.state_dir, node.config.as_ref(), &args)

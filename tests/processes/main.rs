@@ -4,6 +4,7 @@
 mod adoption;
 mod cert;
 mod cli;
+mod disks;
 mod expired;
 mod guard;
 mod history;

@@ -8,7 +8,10 @@ use clap::error::{ContextKind, ContextValue, Error};
 
 /// The commands by purpose, in the order of `--help` and of the manual.
 pub const GROUPS: [(&str, &[&str]); 4] = [
-    ("Look", &["status", "why", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot", "support"]),
+    (
+        "Look",
+        &["status", "why", "disks", "logs", "history", "timeline", "check", "plan", "verify", "can-reboot", "support"],
+    ),
     ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover", "warm"]),
     ("Install", &["try", "init", "setup", "cert", "import", "takeover"]),
     ("Used by systemd", &["run", "sweep"]),
@@ -19,6 +22,7 @@ const EXAMPLES: &str = r#"status
 status --cluster --watch
 status --cluster --wait 10m
 why
+disks
 logs kafka -p warning --since -15min
 history -n 10 --service kafka
 timeline --svg start.svg
