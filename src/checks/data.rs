@@ -76,12 +76,16 @@ pub fn failed_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<(PathBuf
 /// directory that has recovered stays offline until the broker restarts.
 pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitReason> {
     let failed = failed_directories(plan, facts);
-    let reason = |DirectoryFacts { key, path, state, .. }: &DirectoryFacts| {
+    let reason = |DirectoryFacts { key, path, state, space, .. }: &DirectoryFacts| {
         let (text, remedy) = match failed.iter().find(|(failed, _)| failed == path) {
             Some((_, finding)) => (finding.text.clone(), format!("{}; then {RESTART}", finding.remedy)),
             None if matches!(state, DirectoryState::Silent(_)) => {
                 let text = format!("{key} {} had an I/O error, and does not respond now", path.display());
                 (text, format!("check dmesg for disk errors; then {RESTART}"))
+            }
+            None if space.is_some_and(|it| it.free < MIB || it.free_files == Some(0)) => {
+                let text = format!("{key} {} is offline, and its disk is full", path.display());
+                (text, "kafka-node disks shows what fills it; to bring it back: kafka-node disks rescue".to_owned())
             }
             None => {
                 let path = path.display();
@@ -95,6 +99,9 @@ pub fn offline_directories(plan: &Plan, facts: &[DirectoryFacts]) -> Vec<WaitRea
     };
     facts.iter().map(reason).collect()
 }
+
+const MAKE_ROOM: &str =
+    "kafka-node disks shows what fills it; if the service cannot run, use the reserve: kafka-node disks rescue";
 
 /// Kafka brings a log directory back online only when the broker starts.
 const RESTART: &str = "kafka-node can-reboot && systemctl restart kafka-node";
@@ -249,7 +256,7 @@ fn problems(plan: &Plan, role: Role, facts: &DirectoryFacts) -> Findings {
     found
 }
 
-fn temporary(path: &Path) -> Option<&'static str> {
+pub(crate) fn temporary(path: &Path) -> Option<&'static str> {
     TEMPORARY.into_iter().find(|temporary| path.starts_with(temporary))
 }
 
@@ -393,7 +400,7 @@ fn free_space(role: Role, facts: &DirectoryFacts, found: &mut Findings) {
     if space.free < needs {
         let text = format!("{disk} has {free} of free space, and {role} may fail with less than {}", size(needs));
         // A start may be what frees the disk, by retention.
-        let finding = Finding::new(Warn, "disk-full", text, "free up space on the disk; kafka-node deletes nothing");
+        let finding = Finding::new(Warn, "disk-full", text, MAKE_ROOM);
         found.0.push(Finding { is_risky: true, ..finding });
     } else if let Some(files) = space.free_files.filter(|files| *files < FEW_FILES) {
         found.add(

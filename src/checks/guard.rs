@@ -130,6 +130,8 @@ guards! {
     ReplicasLost: "replicas-lost", Wait,
         LosesData("Kafka could elect the broker without its records, and the other replicas would truncate theirs"),
         Ignore;
+    BrakeAwaited: "brake-awaited", Wait,
+        CannotStart("waiting producers would fill the released reserve within seconds"), Ignore;
     MetadataOlder: "metadata-older", Refuse,
         LosesData("the broker would drop its newer copy of the metadata, and give up the younger topics"),
         By("replace the broker's `__cluster_metadata-0`, as the message says");

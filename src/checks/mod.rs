@@ -44,7 +44,8 @@ use crate::plan::Plan;
 
 pub use data::{DATA_LOG_DIR, failed_directories};
 pub(crate) use data::{
-    METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory, with_duplicates,
+    METADATA_LOG_DIR, MOUNTS, data_directories, data_log_dir, offline_directories, removed_directory, temporary,
+    with_duplicates,
 };
 pub use facts::*;
 pub use guard::{Guard, Hold, Override, Proof, name_overrides};

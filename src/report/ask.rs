@@ -67,6 +67,8 @@ pub enum ControlRequest {
     RestartZooKeeper(oneshot::Sender<()>),
     /// Stop the quorum member without a safety check, and restart the program.
     RestartMember(oneshot::Sender<()>),
+    /// The reserve of a broker's disk was released.
+    Rescue(oneshot::Sender<()>),
     /// Read the shared documents now.
     ReadDocuments(oneshot::Sender<()>),
     /// Change a switch of the watchdog. The answer follows when the change is stored, or after [`TALK_LIMIT`].
@@ -307,6 +309,11 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             send_to_loop(requests, TALK_LIMIT, ControlRequest::RestartMember).await?;
             Ok(Reply::Stopping(true))
         }
+        "rescue" => {
+            may(uid, "rescue this node")?;
+            send_to_loop(requests, TALK_LIMIT, ControlRequest::Rescue).await?;
+            Ok(Reply::Stopping(false))
+        }
         "read" => {
             send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await?;
             Ok(Reply::Stopping(false))
@@ -418,6 +425,11 @@ pub fn restart_member(runtime_dir: &Path) -> Result<(), ControlError> {
     ask(runtime_dir, request, STEP_LIMIT, |reply| matches!(reply, Reply::Stopping(true)).then_some(()))
 }
 
+/// Tells the supervisor that the reserve of a broker's disk was released.
+pub(crate) fn rescue(runtime_dir: &Path) -> Result<(), ControlError> {
+    ask(runtime_dir, Request::new("rescue"), STEP_LIMIT, |_| Some(()))
+}
+
 /// Lets the supervisor read the shared documents now.
 pub fn read_documents(runtime_dir: &Path) -> Result<(), ControlError> {
     ask(runtime_dir, Request::new("read"), STEP_LIMIT, |_| Some(()))
@@ -514,6 +526,7 @@ mod tests {
                     match asked {
                         ControlRequest::RestartZooKeeper(answer)
                         | ControlRequest::RestartMember(answer)
+                        | ControlRequest::Rescue(answer)
                         | ControlRequest::ReadDocuments(answer) => drop(answer),
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
                         ControlRequest::Watchdog(_, answer) => drop(answer),

@@ -2,6 +2,7 @@
 //! the cluster. `probes` runs it on a thread.
 //!
 //! Effects: through `checks::start_facts`, `start_guard::guard` and `cluster::watch`, reads the machine and asks the cluster.
+//! Through `space::rescue`, sets the brake.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,11 +16,12 @@ use crate::membership::had_replicas;
 use crate::membership::voters::directory;
 use crate::model::{PreflightOutcome, Priority, Role, WaitReason};
 use crate::plan::Plan;
+use crate::space::rescue::RescueGuard;
 use crate::start_guard::guard::{Permit, StartGuard, Verdict};
 use crate::start_guard::survey::Site;
 use crate::supervisor::Event;
 
-use super::child::{ask_in_child, inquire_in_child};
+use super::child::{ask_in_child, brake_in_child, inquire_in_child};
 
 /// One check.
 pub(super) struct Preflight {
@@ -37,6 +39,7 @@ pub(super) struct Preflight {
 pub(super) struct Guards {
     member: EmptyMember,
     pub broker: StartGuard,
+    pub rescue: RescueGuard,
 }
 
 /// What the machine shows.
@@ -58,10 +61,10 @@ impl Preflight {
         let site = Site::of(plan, &failed, had_replicas::directories(&plan.config.paths.state_dir, &last));
         // The JVM has the controller's port itself. The machine counts again before its next start.
         if self.only_votes {
-            return Event::Preflight { role, outcome: self.of_held_broker(plan, &site, &mut guards.broker) };
+            return Event::Preflight { role, outcome: self.of_held_broker(plan, &site, &failed, guards) };
         }
         let PreflightOutcome::Blocked(mut reasons) = checks::outcome(&findings) else {
-            let outcome = self.of_cluster(plan, &site, &last, guards, journal);
+            let outcome = self.of_cluster(plan, &site, &last, &failed, guards, journal);
             if outcome == PreflightOutcome::Passed {
                 log_warnings(journal, &findings);
             }
@@ -92,6 +95,7 @@ impl Preflight {
         plan: &Plan,
         site: &Site,
         last: &[PathBuf],
+        failed: &[PathBuf],
         guards: &mut Guards,
         journal: &Journal,
     ) -> PreflightOutcome {
@@ -115,6 +119,13 @@ impl Preflight {
                 Admission::Start => {}
             }
         }
+        // Last, so that no brake is set for a broker that waits anyway, and a rescue during the other checks counts.
+        if matches!(verdict, Verdict::Go(_))
+            && let Some(finding) = guards.rescue.judge(config, failed, self.only_votes, brake_in_child)
+        {
+            verdict =
+                if config.this_node().is_combined() { Verdict::OnlyVote(finding) } else { Verdict::Wait(finding) };
+        }
         match verdict {
             Verdict::Go(permit) => {
                 guards.broker.prepare(config, site, permit, journal);
@@ -127,10 +138,13 @@ impl Preflight {
     }
 
     /// Checks whether the broker may join the controller that runs.
-    fn of_held_broker(&self, plan: &Plan, site: &Site, guard: &mut StartGuard) -> PreflightOutcome {
-        match guard.judge(&plan.config, site, true, inquire_in_child) {
+    fn of_held_broker(&self, plan: &Plan, site: &Site, failed: &[PathBuf], guards: &mut Guards) -> PreflightOutcome {
+        match guards.broker.judge(&plan.config, site, true, inquire_in_child) {
             Verdict::Go(permit) => {
-                guard.remember(permit);
+                if let Some(finding) = guards.rescue.judge(&plan.config, failed, self.only_votes, brake_in_child) {
+                    return checks::outcome(&[finding]);
+                }
+                guards.broker.remember(permit);
                 PreflightOutcome::Passed
             }
             Verdict::AfterQuorum => PreflightOutcome::AfterQuorum,

@@ -26,6 +26,7 @@ use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, NodeName, Release, SafetyOutcome, WorkTask};
 use crate::recover::min_insync;
+use crate::space::rescue;
 use crate::start_guard::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
 
@@ -66,6 +67,8 @@ pub enum Request {
     Broker(Question),
     /// Compare this node's disks with the cluster before a start.
     Recovery(Inquiry),
+    /// Set the brake through the quorum, before a rescued broker starts.
+    RescueBrake,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -86,6 +89,7 @@ pub enum Reply {
     Broker(Answer),
     Recovery(Report),
     Failed(String),
+    RescueBraked,
 }
 
 /// The input of the child.
@@ -114,6 +118,7 @@ impl Request {
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
             Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
+            Request::RescueBrake => rescue::BRAKE_LIMIT,
         }
     }
 }
@@ -241,6 +246,14 @@ pub fn ask_in_child(config: &Config, question: Question) -> Result<Answer, Strin
 pub(super) fn inquire_in_child(config: &Config, inquiry: Inquiry) -> Result<Report, String> {
     match Child::of(config).ask(Request::Recovery(inquiry)) {
         Reply::Recovery(report) => Ok(report),
+        other => Err(other.failure()),
+    }
+}
+
+/// Lets a child set the brake through the quorum of `config`.
+pub(super) fn brake_in_child(config: &Config) -> Result<(), String> {
+    match Child::of(config).ask(Request::RescueBrake) {
+        Reply::RescueBraked => Ok(()),
         other => Err(other.failure()),
     }
 }

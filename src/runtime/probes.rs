@@ -281,7 +281,9 @@ impl Probes {
         let guards = Arc::clone(self.guards.entry(Role::Kafka).or_default());
         let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());
         spawn_blocking(move || {
-            let aftermath = guards.lock().unwrap_or_else(PoisonError::into_inner).broker.note_start(&plan.config);
+            let mut guards = guards.lock().unwrap_or_else(PoisonError::into_inner);
+            guards.rescue.note_start(&plan.config);
+            let aftermath = guards.broker.note_start(&plan.config);
             losses.report(LossKind::OnlyReplica, aftermath.gone);
             losses.report(LossKind::Overridden, aftermath.given_up);
             if let Some(why) = aftermath.unchecked {

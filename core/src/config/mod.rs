@@ -74,8 +74,8 @@ pub use this_node::local_addresses;
 pub use trial::{TRIAL_DROP_IN, TrialCluster};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, DisksConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice,
-    JvmOption, KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, SetupConfig,
-    StopConfig, WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
+    JvmOption, KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, ReserveSize,
+    SetupConfig, StopConfig, WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

@@ -12,7 +12,7 @@ use crate::model::{GIB, MIB, Role, Span, parse_size, systemd_span};
 
 use super::controller_listeners::ControllerListener;
 use super::endpoints::Ensemble;
-use super::valid::{Heap, JvmOption, Property};
+use super::valid::{Heap, JvmOption, Property, ReserveSize};
 
 /// The smallest heap that is accepted, in bytes: with less, neither service completes its start.
 const SMALLEST_HEAP: u64 = 32 * MIB;
@@ -219,6 +219,15 @@ pub(super) fn heap<'de, D: Deserializer<'de>>(from: D) -> Result<Heap, D::Error>
             (SMALLEST_HEAP..=LARGEST_HEAP).contains(&bytes).then_some(Heap::Bytes(bytes))
         },
     )
+}
+
+pub(super) fn reserve<'de, D: Deserializer<'de>>(from: D) -> Result<ReserveSize, D::Error> {
+    let expected = "\"auto\", \"off\", or a whole number with a unit, from \"1m\", such as \"512m\" or \"4g\"";
+    read(from, expected, |value| match value.as_str()? {
+        "auto" => Some(ReserveSize::Auto),
+        "off" => Some(ReserveSize::Off),
+        text => parse_size(text).filter(|bytes| *bytes >= MIB).map(ReserveSize::Bytes),
+    })
 }
 
 /// A duration between `LEAST` and `MOST` milliseconds.

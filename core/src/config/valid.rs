@@ -416,6 +416,16 @@ pub struct WatchdogConfig {
 #[serde(deny_unknown_fields)]
 pub struct DisksConfig {
     pub brake: bool,
+    #[serde(deserialize_with = "notation::reserve")]
+    pub reserve: ReserveSize,
+}
+
+/// `[disks] reserve`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReserveSize {
+    Auto,
+    Off,
+    Bytes(u64),
 }
 
 /// `[stop] gate`: when a stop waits until it is safe for the cluster.

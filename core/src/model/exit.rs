@@ -279,6 +279,8 @@ pub enum SignalReason {
     Recovery,
     #[error("the JVM has run only its controller, and now the broker may start too")]
     BrokerReleased,
+    #[error("kafka-node disks rescue has made room, and the producers must be slowed before the broker starts")]
+    Rescue,
     /// A reason for SIGTERM or SIGKILL.
     #[error("{0}")]
     Health(HangKind),
@@ -315,6 +317,7 @@ impl SignalReason {
             SignalReason::Members => "members",
             SignalReason::Recovery => "recover",
             SignalReason::BrokerReleased => "broker-released",
+            SignalReason::Rescue => "rescue",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopSpins => "stop-spins",

@@ -42,6 +42,9 @@ pub enum WaitReason {
     /// The broker could become a leader without the records. `text` names the partitions, and what ends the wait.
     #[error("{text}")]
     ReplicasLost { text: String },
+    /// The broker's disk was rescued, but the producers are not slowed yet.
+    #[error("{text}")]
+    BrakeAwaited { text: String },
     /// A broker's copy of the metadata has changes that the controllers lack.
     #[error("{text}")]
     MetadataOlder { text: String },
@@ -243,6 +246,7 @@ impl WaitReason {
             WaitReason::EarlierRun { .. } => "earlier-run",
             WaitReason::Finding { .. } => "finding",
             WaitReason::ReplicasLost { .. } => "replicas-lost",
+            WaitReason::BrakeAwaited { .. } => "brake-awaited",
             WaitReason::MetadataOlder { .. } => "metadata-older",
             WaitReason::MemberStarting { role: Role::Controller } => "controller-starting",
             WaitReason::MemberStarting { .. } => "zookeeper-starting",

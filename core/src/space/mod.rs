@@ -6,6 +6,8 @@ mod growth;
 pub mod look;
 pub mod quotas;
 pub mod reminders;
+pub mod rescue;
+pub mod reserve;
 mod trend;
 mod warnings;
 pub mod watch;

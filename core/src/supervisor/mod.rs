@@ -28,6 +28,7 @@ mod outage;
 pub mod policy;
 mod poll_timer;
 mod roll_step;
+mod room;
 mod running;
 mod service;
 mod shutdown;

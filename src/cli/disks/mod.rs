@@ -2,9 +2,11 @@
 //!
 //! Effects: queries the cluster and reads this node's directories; stdout and stderr.
 
+mod rescue;
+
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::config::Config;
@@ -16,7 +18,7 @@ use crate::model::{MIB, Priority, Reserve, Shortage, Span, size};
 use crate::setup::quoted;
 
 use super::Exit;
-use super::common::{Row, print, print_remark, table};
+use super::common::{Row, fail, print, print_remark, table};
 
 /// The rows of each ranking in the text.
 const SHOWN: usize = 10;
@@ -27,11 +29,40 @@ pub(super) struct DisksArgs {
     /// Print JSON, with all topics
     #[arg(long)]
     json: bool,
+    #[command(subcommand)]
+    command: Option<DisksCommand>,
+}
+
+#[derive(Clone, Copy, Debug, Subcommand)]
+enum DisksCommand {
+    /// Release the reserve of this node's full disks, so that its broker can start
+    ///
+    /// Run it as root on each full node. It asks for confirmation, and deletes no record. All producers of the cluster
+    /// are slowed until there is room, even if [disks] brake is false. Then shorten a retention, or add a disk.
+    #[command(after_help = "\
+Exit codes:
+  0   released
+  1   no disk is full, not permitted, or failed
+  2   no terminal to ask for confirmation, and no --yes
+  69  the producers could not be slowed")]
+    Rescue {
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 pub(super) fn disks(config: &Config, args: &DisksArgs) -> Exit {
+    match args.command {
+        None => show(config, args.json),
+        Some(DisksCommand::Rescue { .. }) if args.json => fail(Exit::Usage, "error: disks rescue prints no JSON"),
+        Some(DisksCommand::Rescue { yes }) => rescue::rescue(config, yes),
+    }
+}
+
+fn show(config: &Config, json: bool) -> Exit {
     let usage = usage::read(config);
-    if args.json {
+    if json {
         print(&format!("{:#}", as_json(config, &usage)));
     } else {
         usage.unread.iter().for_each(|it| print_remark(Priority::Warning, &printable(&format!("cannot read {it}"))));

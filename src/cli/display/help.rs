@@ -23,6 +23,7 @@ status --cluster --watch
 status --cluster --wait 10m
 why
 disks
+disks rescue
 logs kafka -p warning --since -15min
 history -n 10 --service kafka
 timeline --svg start.svg

@@ -47,6 +47,10 @@ impl Node {
                 self.supervisor.read_documents(self.reporter.clock.now());
                 let _ = answer.send(());
             }
+            ControlRequest::Rescue(answer) => {
+                self.supervisor.reserve_was_released(self.reporter.clock.now());
+                let _ = answer.send(());
+            }
             ControlRequest::Watchdog(change, answer) => {
                 let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
                 self.watchdog.change(change, &exhausted, answer);

@@ -40,6 +40,7 @@ const ELSEWHERE: &[&str] = &[
     "controller-older",
     "metadata-older",
     "replicas-lost",
+    "brake-awaited",
     "keytab-unreadable",
     "login-invalid",
     "memory-unknown",

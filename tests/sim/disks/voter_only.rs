@@ -174,3 +174,31 @@ fn an_adopted_voter_is_kept_until_the_broker_is_released() {
     assert_eq!(node.count(|action| matches!(action, Action::Spawn { .. })), 1);
     assert_eq!(node.service(Role::Kafka).restarts, 0);
 }
+
+#[test]
+fn room_on_a_disk_ends_the_pause_before_a_restart() {
+    let (mut node, _) = Node::voting(ReadinessLevel::Serving);
+    for _ in 0..10 {
+        let run = node.supervisor.voter_only().expect("a run, without a pause");
+        node.exit(run, ExitStatus::Code(1));
+        node.supervisor.room_was_made(node.moment());
+        node.pass(100 * MS);
+    }
+}
+
+#[test]
+fn a_rescue_repeats_the_check_of_a_broker_that_is_starting() {
+    let mut node = Node::new(ReadinessLevel::Serving, Vec::new());
+    node.outcome = PreflightOutcome::Passed;
+    node.pass(2 * SEC);
+    let run = node.service(Role::Kafka).run.expect("a run");
+    node.outcome = PreflightOutcome::OnlyVote(vec![reason()]);
+    node.supervisor.reserve_was_released(node.moment());
+    node.pass(SEC);
+    assert!(node.actions.contains(&Action::Terminate { role: Role::Kafka, run }), "{:?}", node.actions);
+    node.exit(run, ExitStatus::Code(143));
+    node.actions.clear();
+    node.supervisor.reserve_was_released(node.moment());
+    node.pass(5 * SEC);
+    node.expect_only_a_vote();
+}
