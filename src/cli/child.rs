@@ -22,7 +22,7 @@ use crate::machine::processes::set_own_name;
 use crate::recover::min_insync;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
-use crate::space::{quota_store::Via, rescue};
+use crate::space::{brake, quota_store::Via, rescue};
 use crate::start_guard::survey::inquire_directly;
 use crate::upgrade::work::{execute, recall};
 
@@ -79,6 +79,8 @@ async fn answer(config: &Config, request: Request) -> Reply {
         Request::RestoreMinInsync { is_watchdog_off } => {
             min_insync::restore(config, is_watchdog_off).await.map(Reply::Restored)
         }
+        Request::Space { replicas } => Ok(Reply::Space(brake::look(config, &store, replicas).await)),
+        Request::ChangeBrake(change) => brake::change(config, change).await.map(|()| Reply::BrakeChanged),
         Request::ReadCluster => {
             let status = diagnosis::cluster::read(config, &store, true, limit).await;
             Ok(Reply::Cluster(format!("{:#}", status.json())))

@@ -17,6 +17,8 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_node_core::space::look::Look;
+use kafka_node_core::space::watch::Change;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::document::ApplyDoc;
@@ -26,7 +28,7 @@ use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, NodeName, Release, SafetyOutcome, WorkTask};
 use crate::recover::min_insync;
-use crate::space::rescue;
+use crate::space::{brake, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
 
@@ -52,6 +54,10 @@ pub enum Request {
     Elect,
     /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered.
     RestoreMinInsync { is_watchdog_off: bool },
+    /// Read the cluster for the watch over the disks.
+    Space { replicas: bool },
+    /// Change the brake for producers.
+    ChangeBrake(Change),
     /// Read the cluster for the web page.
     ReadCluster,
     /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come; a supervisor of an
@@ -81,6 +87,8 @@ pub enum Reply {
     Elected(usize),
     /// The lines for the journal.
     Restored(Vec<String>),
+    Space(Look),
+    BrakeChanged,
     /// The output of `status --cluster --json`.
     Cluster(String),
     Worked(Outcome),
@@ -111,6 +119,7 @@ impl Request {
             Request::Failover | Request::Takeover(_) => Duration::from_secs(8),
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
+            Request::Space { .. } | Request::ChangeBrake(_) => brake::LIMIT,
             Request::RestoreMinInsync { .. } => min_insync::LIMIT,
             Request::Broker(_) => CLUSTER_LIMIT,
             Request::Recovery(_) => survey::LIMIT,
@@ -193,6 +202,20 @@ impl Child {
     pub(super) fn restore_min_insync(&self, is_watchdog_off: bool) -> Result<Vec<String>, String> {
         match self.ask(Request::RestoreMinInsync { is_watchdog_off }) {
             Reply::Restored(lines) => Ok(lines),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn look_at_space(&self, replicas: bool) -> Look {
+        match self.ask(Request::Space { replicas }) {
+            Reply::Space(look) => look,
+            other => Look { quotas: Err(other.failure()), peers: None, replicas: None },
+        }
+    }
+
+    pub(super) fn change_brake(&self, change: Change) -> Result<(), String> {
+        match self.ask(Request::ChangeBrake(change)) {
+            Reply::BrakeChanged => Ok(()),
             other => Err(other.failure()),
         }
     }

@@ -29,6 +29,7 @@ mod saver;
 mod secrets;
 mod shared_documents;
 mod signal;
+mod space;
 pub mod systemd;
 mod turns;
 mod voters;

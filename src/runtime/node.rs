@@ -50,6 +50,7 @@ use super::reporter::Reporter;
 use super::safety_metric::SafetyMetric;
 use super::secrets;
 use super::signal::SignalRequest;
+use super::space::SpaceWatch;
 use super::voters::VoterFaults;
 use super::watchdog::WatchdogState;
 
@@ -111,6 +112,7 @@ pub(super) struct Node {
     measure: Measure,
     facts: Facts,
     minimums: LoweredMinimums,
+    space: SpaceWatch,
     old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
     /// This supervisor has seen a replica on its broker.
@@ -127,6 +129,8 @@ enum Wakeup {
     Request(ControlRequest),
     /// A task of long work has changed the shared documents.
     Advanced,
+    /// The watch over the disks has news.
+    Space,
     /// A timeout that the supervisor requested.
     Time,
     /// The regular heartbeat, on which systemd's watchdog depends.
@@ -205,6 +209,7 @@ impl Node {
         probes.follow(adopted.plan);
         tokio::spawn(secrets::reload_on_arrival(Arc::clone(&plan)));
         Ok(Node {
+            space: SpaceWatch::new(Arc::clone(&plan), reporter.child.clone(), reporter.clock),
             old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             supervisor,
             children,
@@ -277,10 +282,17 @@ impl Node {
                 }
                 Wakeup::Request(request) => self.answer(request),
                 Wakeup::Advanced => self.supervisor.read_documents(self.reporter.clock.now()),
+                Wakeup::Space => {
+                    self.follow_space();
+                    self.supervisor.read_documents(self.reporter.clock.now());
+                    status_outdated = true;
+                }
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
                     self.refresh_facts();
                     self.refresh_voters();
+                    self.refresh_space();
+                    self.follow_space();
                     self.minimums.refresh(
                         &self.plan.config.paths.state_dir,
                         &self.reporter.child,
@@ -302,6 +314,7 @@ impl Node {
             self.probes.maintain_topics(self.watchdog.is_off());
             self.probes.watch_questions();
             self.applied.follow(shared.is_applied);
+            self.space.hear_of_brake(shared.is_braked);
             for (severity, text) in self.damaged.update(&shared.damaged) {
                 self.reporter.log(severity, None, text);
             }
@@ -325,6 +338,7 @@ impl Node {
         report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
         report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
         report.figures.gate = self.safety.last();
+        self.space.add_to_report(&mut report);
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
         let measured =
@@ -342,6 +356,21 @@ impl Node {
         let view = self.supervisor.view(self.reporter.clock.now());
         for text in self.voters.refresh(&view, self.probes.plan()) {
             self.reporter.log(Priority::Error, Some(Role::Controller), text);
+        }
+    }
+
+    fn refresh_space(&mut self) {
+        let may_brake = self.plan.config.disks.brake && !self.watchdog.is_off();
+        self.space.refresh(&self.supervisor.view(self.reporter.clock.now()), may_brake);
+    }
+
+    fn follow_space(&mut self) {
+        let now = self.reporter.clock.now();
+        for (severity, text) in self.space.take_lines(now) {
+            self.reporter.log(severity, None, text);
+        }
+        if self.space.take_new_room() {
+            self.supervisor.room_was_made(now);
         }
     }
 
@@ -411,6 +440,7 @@ impl Node {
         let advanced = self.probes.advanced();
         tokio::select! {
             () = advanced => Wakeup::Advanced,
+            () = self.space.news() => Wakeup::Space,
             Some(event) = self.events.recv() => Wakeup::Event(event),
             event = self.probes.next() => Wakeup::Event(event),
             asked = self.reporter.signals.next() => Wakeup::Signal(asked),
@@ -496,7 +526,7 @@ impl Node {
                     let old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
                     let warning = self.probes.certificates.figures().into_iter().find_map(|it| it.warning);
                     let certificate = warning.map(|it| (it.code, format!("{}; help: {}", it.text, it.remedy)));
-                    let facts = NodeFacts {
+                    let mut facts = NodeFacts {
                         former_settings,
                         old_port,
                         certificate,
@@ -504,6 +534,7 @@ impl Node {
                         sent_at,
                         ..facts
                     };
+                    self.space.add_to_facts(&mut facts);
                     presence.facts = Some(Box::new(facts));
                 }
                 let (pid, reported) = match &probe {
@@ -601,7 +632,8 @@ impl Node {
 
     fn show(&mut self) {
         let now = self.reporter.clock.now();
-        let view = self.view(now);
+        let mut view = self.view(now);
+        self.space.add_to_status_line(&mut view);
         self.reporter.show(&view);
         if view.partitions.is_some_and(|it| it.replicas > 0) && !std::mem::replace(&mut self.had_replicas, true) {
             self.write(had_replicas::mark);

@@ -422,6 +422,7 @@ mod tests {
             change: None,
             damaged: Vec::new(),
             is_applied: false,
+            is_braked: false,
             watchdog_off: None,
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;

@@ -1,7 +1,9 @@
-//! Disks that fill.
+//! Disks that fill: their `sample`, the `brake` for producers, the `reserve`, and the `rescue` of a full node.
 
+pub(crate) mod brake;
 pub(crate) mod quota_store;
 pub(crate) mod rescue;
 pub(crate) mod reserve;
+pub(crate) mod sample;
 
 pub use kafka_node_core::space::quotas;

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub(crate) use kafka_node_core::space::rescue::is_full;
 use kafka_node_core::space::rescue::{Memory, brake_steps, needs_brake};
 
-use crate::checks::{Finding, Guard, data_directories, data_log_dir};
+use crate::checks::{Finding, Guard, data_log_dir};
 use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -23,6 +23,7 @@ use crate::model::{Moment, Role, WaitReason};
 
 use super::quota_store::{self, Via};
 use super::reserve::{self, Found, Room};
+use super::sample;
 
 /// For reading and writing the quotas.
 pub(crate) const BRAKE_LIMIT: Duration = Duration::from_secs(15);
@@ -103,11 +104,9 @@ fn override_file(config: &Config) -> PathBuf {
 
 /// This node's disks without the `skipped` directories, and a sentence for each directory that cannot be read. Blocks.
 pub(crate) fn disks(config: &Config, skipped: &[PathBuf]) -> (Vec<Disk>, Vec<String>) {
-    let roles = config.this_node().roles;
-    let own = [Role::Kafka, Role::Controller, Role::ZooKeeper].into_iter().filter(|role| roles.has(*role));
-    let paths = own.flat_map(|role| data_directories(config, role)).chain(data_log_dir(config));
+    let paths = sample::directories(config).into_iter();
     let look = |path: PathBuf| spawn(move || io::Result::Ok((fs::metadata(&path)?.dev(), reserve::room_of(&path)?)));
-    let looks = Vec::from_iter(paths.filter(|(_, it)| !skipped.contains(it)).map(|(_, it)| (look(it.clone()), it)));
+    let looks = Vec::from_iter(paths.filter(|it| !skipped.contains(it)).map(|it| (look(it.clone()), it)));
     let deadline = Deadline::after(DISK_LIMIT);
     let mut devices = BTreeMap::new();
     let mut unread = Vec::new();

@@ -17,7 +17,6 @@ use std::time::Duration;
 pub(crate) use kafka_node_core::space::reserve::{Found, Room};
 use kafka_node_core::space::reserve::{SPARE_INODES, Step, bytes, step};
 use nix::fcntl::{FallocateFlags, OFlag, fallocate};
-use nix::sys::statvfs::statvfs;
 
 use crate::checks::temporary;
 use crate::config::{Config, ReserveSize};
@@ -83,7 +82,7 @@ pub(super) fn release(directories: &[PathBuf]) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn find(directories: &[PathBuf]) -> Found {
+pub(crate) fn find(directories: &[PathBuf]) -> Found {
     let files = directories.iter().filter_map(|it| file_in(it));
     // A copy of the file may be sparse.
     let allocated = files.map(|file| (file.len() > 0).then(|| file.len().min(file.blocks() * 512)));
@@ -96,14 +95,8 @@ pub(super) fn find(directories: &[PathBuf]) -> Found {
 
 /// Without the blocks that only root may use.
 pub(super) fn room_of(directory: &Path) -> io::Result<Room> {
-    let stats = statvfs(directory)?;
-    let free = stats.blocks_available().saturating_mul(stats.fragment_size());
-    let used = stats.blocks().saturating_sub(stats.blocks_free()).saturating_mul(stats.fragment_size());
-    Ok(Room {
-        size: used.saturating_add(free),
-        free,
-        free_inodes: (stats.files() > 0).then(|| stats.files_available()),
-    })
+    let (_, sample) = super::sample::measure(directory)?;
+    Ok(Room { size: sample.size, free: sample.free, free_inodes: (sample.inodes > 0).then_some(sample.free_inodes) })
 }
 
 fn file_in(directory: &Path) -> Option<fs::Metadata> {

@@ -185,6 +185,9 @@ pub struct SharedState {
     /// The last change of `kafka-node apply` has completed all its stages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_applied: bool,
+    /// The brake for producers may be on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_braked: bool,
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,

@@ -46,6 +46,16 @@ pub(super) struct Disk {
     unbraked_rate: Option<f64>,
 }
 
+impl Sample {
+    /// Without a forecast.
+    pub fn usage(&self) -> DiskUse {
+        let Sample { paths, size, free, inodes, free_inodes, reserve, has_vote: _ } = self.clone();
+        let percent = (u128::from(free_inodes) * 100).checked_div(inodes.into());
+        let free_inodes_percent = percent.map(|percent| u8::try_from(percent).unwrap_or(100));
+        DiskUse { paths, size, free, free_inodes_percent, seconds_left: None, reserve }
+    }
+}
+
 impl Disk {
     pub(super) fn new() -> Disk {
         Disk {
@@ -146,16 +156,7 @@ impl Disk {
     }
 
     pub(super) fn usage(&self) -> DiskUse {
-        let Sample { paths, size, free, inodes, free_inodes, reserve, has_vote: _ } = self.sample.clone();
-        let percent = (u128::from(free_inodes) * 100).checked_div(inodes.into());
         let left = [self.bytes.time_left(), self.inodes.time_left()].into_iter().flatten().min();
-        DiskUse {
-            paths,
-            size,
-            free,
-            free_inodes_percent: percent.map(|percent| u8::try_from(percent).unwrap_or(100)),
-            seconds_left: left.map(|left| left.as_secs()),
-            reserve,
-        }
+        DiskUse { seconds_left: left.map(|left| left.as_secs()), ..self.sample.usage() }
     }
 }

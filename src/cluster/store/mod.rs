@@ -93,6 +93,8 @@ pub(crate) struct FollowedDocuments {
     pub watchdog: Document,
     /// The presences of the other nodes that are online. With ZooKeeper only if this node needs their reports.
     pub others: Vec<(NodeName, Vec<u8>)>,
+    /// ZooKeeper has the quota that marks the brake, or a presence in the topic tells of it.
+    pub is_braked: bool,
 }
 
 /// What brokers and supervisors have registered.
@@ -572,6 +574,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
         change: change.map(Box::new),
         is_applied,
+        is_braked: documents.is_braked,
         roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),

@@ -27,7 +27,7 @@ use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity};
-use crate::cluster::documents::presence::age;
+use crate::cluster::documents::presence::{age, tells_of_brake};
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::deadline::{Deadline, poll};
@@ -200,7 +200,8 @@ impl Topic {
             Err(_) if cluster_stop.number.is_some() => Vec::new(),
             others => others?,
         };
-        Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others })
+        let is_braked = others.iter().any(|(_, presence)| tells_of_brake(presence));
+        Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others, is_braked })
     }
 
     /// The restart token, unless it has expired by this machine's clock. It may be outdated.

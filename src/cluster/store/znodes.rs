@@ -23,8 +23,10 @@
 use std::future::Future;
 use std::time::Duration;
 
+use kafka_node_core::space::quotas::MARKER;
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
+use crate::client::zookeeper::config_znode::ConfigZnode;
 use crate::client::zookeeper::session::{IDS, ZooKeeperSession};
 use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode, created, make, read};
 use crate::cluster::documents::identity::{self, NodeIdentity};
@@ -74,7 +76,7 @@ impl ZooKeeperSession {
         changed.await
     }
 
-    /// As long as nothing changes, this costs one round trip with at most ten requests and no write, except
+    /// As long as nothing changes, this costs one round trip with at most eleven requests and no write, except
     /// that the time in the facts is renewed every few minutes. The presence exists as long as this session.
     /// If this fails, the old presence may still be there.
     pub(crate) async fn announce(
@@ -96,6 +98,8 @@ impl ZooKeeperSession {
                 (read(&client, ROLL), read(&client, UPGRADE), read(&client, CLUSTER_STOP));
             let (apply, watchdog) = (read(&client, APPLY), read(&client, WATCHDOG));
             let facts = facts.as_ref().map(|(path, line)| (read(&client, path), path, line));
+            let marker = format!("/config/clients/{MARKER}");
+            let brake = read(&client, &marker);
             let moved = has_moved(&client);
             synced.await?;
             let (published, lock, roll, cluster_stop) =
@@ -118,7 +122,9 @@ impl ZooKeeperSession {
                 let _ = write_presence(&client, path, published.stat, line, self.protects()).await;
             }
             let others = if needs_others { others(&client, &me.node).await? } else { Vec::new() };
+            let brake = brake.await.ok().and_then(|znode| ConfigZnode::parse(&marker, &znode.data).ok());
             Ok(FollowedDocuments {
+                is_braked: brake.is_some_and(|it| !it.config.is_empty()),
                 lock: lock.into(),
                 roll: roll.into(),
                 cluster_stop: cluster_stop.into(),

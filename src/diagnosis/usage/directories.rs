@@ -13,21 +13,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
-
 use crate::checks::data_files::{CHECKPOINTS, kafka_accepts, name};
-use crate::checks::{data_directories, data_log_dir};
 use crate::client::kafka::replicas::{Log, LogDir};
 use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
-use crate::model::{DiskUse, Reserve, Role};
+use crate::model::{DiskUse, Reserve};
+use crate::space::reserve::{self, Found};
+use crate::space::sample;
 use crate::start_guard::copies::partition_of;
 
 /// The unit of `st_blocks`.
 const BLOCK: u64 = 512;
 const METADATA_LOG: &str = "__cluster_metadata-0";
-const RESERVE: &str = ".kafka-node-reserve";
 /// Of Kafka and ZooKeeper, besides partitions and checkpoints.
 const KNOWN: [&str; 5] = [".lock", "meta.properties", "bootstrap.checkpoint", "myid", "version-2"];
 
@@ -44,7 +42,7 @@ pub(super) struct Listing {
 /// Blocks for up to `limit`, or three times as long `with_partitions`.
 pub(super) fn list(config: &Config, with_partitions: bool, limit: Duration) -> Listing {
     let deadline = Deadline::after(if with_partitions { limit * 3 } else { limit });
-    let directories = own_directories(config);
+    let directories = sample::directories(config);
     let begin = |path: &PathBuf| {
         let [of_disk, of_logs, of_foreign] = [path; 3].map(PathBuf::clone);
         let all = directories.clone();
@@ -97,39 +95,15 @@ impl Listing {
     }
 }
 
-/// The broker's come first.
-fn own_directories(config: &Config) -> Vec<PathBuf> {
-    let roles =
-        [Role::Kafka, Role::Controller, Role::ZooKeeper].into_iter().filter(|it| config.this_node().roles.has(*it));
-    let mut directories = Vec::new();
-    for (_, path) in roles.flat_map(|role| data_directories(config, role)).chain(data_log_dir(config)) {
-        if !directories.contains(&path) {
-            directories.push(path);
-        }
-    }
-    directories
-}
-
-/// The device, and its figures. The blocks that only root may use count for nothing.
+/// The device, and its figures.
 fn file_system(directory: &Path) -> io::Result<(u64, DiskUse)> {
-    let stats = statvfs(directory)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
-    let used = stats.blocks().saturating_sub(stats.blocks_free());
-    let free_inodes = (u128::from(stats.files_available()) * 100).checked_div(stats.files().into());
-    let reserve = match fs::symlink_metadata(directory.join(RESERVE)) {
-        Ok(file) if file.len() == 0 => Reserve::Released(0),
-        Ok(file) => Reserve::Kept(file.len().min(file.blocks().saturating_mul(BLOCK))),
-        Err(_) => Reserve::Missing,
+    let (device, mut sample) = sample::measure(directory)?;
+    sample.reserve = match reserve::find(&[directory.to_owned()]) {
+        Found::Released => Reserve::Released(0),
+        Found::Kept(bytes) => Reserve::Kept(bytes),
+        Found::Nothing => Reserve::Missing,
     };
-    let disk = DiskUse {
-        paths: vec![directory.display().to_string()],
-        size: bytes(used.saturating_add(stats.blocks_available())),
-        free: bytes(stats.blocks_available()),
-        free_inodes_percent: free_inodes.and_then(|percent| u8::try_from(percent).ok()),
-        seconds_left: None,
-        reserve,
-    };
-    Ok((fs::metadata(directory)?.dev(), disk))
+    Ok((device, sample.usage()))
 }
 
 fn partitions(directory: &Path) -> io::Result<Vec<Log>> {

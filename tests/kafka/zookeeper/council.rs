@@ -67,6 +67,7 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             change: None,
             damaged: Vec::new(),
             is_applied: false,
+            is_braked: false,
             watchdog_off: None,
         }
     );

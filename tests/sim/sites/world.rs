@@ -346,6 +346,7 @@ impl World {
             change: None,
             damaged: Vec::new(),
             is_applied: false,
+            is_braked: false,
             watchdog_off: None,
         }
     }

@@ -73,6 +73,12 @@ struct SilentField {
     silent: Option<IgnoredAny>,
 }
 
+/// Whether the node with this presence sees the brake for producers, or asks for it.
+pub fn tells_of_brake(data: &[u8]) -> bool {
+    let brake = parse(NodeName::default(), data, Duration::ZERO).ok().and_then(|it| it.facts.brake);
+    brake.is_some_and(|it| it.quota.or(it.demand).is_some())
+}
+
 /// How long before `now` the time `mtime` was. Zero if `mtime` is later, because the clock of a new leader is behind.
 pub fn age(now: i64, mtime: i64) -> Duration {
     Duration::from_millis(u64::try_from(now.saturating_sub(mtime)).unwrap_or(0))

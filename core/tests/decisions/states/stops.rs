@@ -97,6 +97,7 @@ impl Driver {
             change: None,
             damaged: Vec::new(),
             is_applied: false,
+            is_braked: false,
             watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });

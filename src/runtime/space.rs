@@ -1,0 +1,212 @@
+//! Runs the watch over the disks and the heaps on a thread of its own, and passes its findings to the loop.
+//!
+//! Effects: through `space` and `heap`, measures and keeps the reserves; starts children in danger; sleeps between
+//! two rounds in danger.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use kafka_node_core::space::disk::Sample;
+use kafka_node_core::space::look::{Look, Place};
+use kafka_node_core::space::reminders::Reminders;
+use kafka_node_core::space::watch::{Change, Circumstances, Findings, Site, Watch};
+use tokio::sync::Notify;
+
+use crate::logs::lock;
+use crate::machine::background::{Pending, Worker};
+use crate::machine::clock::Clock;
+use crate::model::{BrakeFacts, DiskUse, Moment, NodeFacts, Priority, Role, ServiceState, Shortage};
+use crate::plan::Plan;
+use crate::report::status::StatusReport;
+use crate::space::{reserve, sample};
+use crate::supervisor::NodeView;
+
+use super::child::Child;
+use super::heap::Heaps;
+
+/// A reserve would take the time that the brake needs from a disk with fewer seconds left.
+const TOO_LATE_FOR_RESERVE: u64 = 90;
+
+pub(super) struct SpaceWatch {
+    shared: Arc<Shared>,
+    /// Only the worker locks it.
+    watch: Arc<Mutex<(Watch, Machine)>>,
+    /// Not a thread of the runtime: the supervisor would wait for that when it exits.
+    worker: Worker,
+    rounds: Option<Pending<()>>,
+    reminders: Reminders,
+    rooms_made: u32,
+}
+
+#[derive(Default)]
+struct Shared {
+    supervised: Mutex<Supervised>,
+    findings: Mutex<Findings>,
+    news: Notify,
+}
+
+#[derive(Clone, Default)]
+struct Supervised {
+    circumstances: Circumstances,
+    are_all_ready: bool,
+    jvms: Vec<(Role, i32)>,
+}
+
+struct Machine {
+    plan: Arc<Plan>,
+    child: Child,
+    clock: Clock,
+    shared: Arc<Shared>,
+    heaps: Heaps,
+    full_heaps: Vec<Shortage>,
+}
+
+impl SpaceWatch {
+    pub(super) fn new(plan: Arc<Plan>, child: Child, clock: Clock) -> SpaceWatch {
+        let config = &plan.config;
+        let voters = config.nodes_with(config.quorum()).map(|node| node.broker).collect();
+        let watch = Watch::new(Place { broker: config.this_node().broker, voters });
+        let shared = Arc::<Shared>::default();
+        let machine = Machine {
+            plan,
+            child,
+            clock,
+            shared: Arc::clone(&shared),
+            heaps: Heaps::default(),
+            full_heaps: Vec::new(),
+        };
+        SpaceWatch {
+            shared,
+            watch: Arc::new(Mutex::new((watch, machine))),
+            worker: Worker::default(),
+            rounds: None,
+            reminders: Reminders::default(),
+            rooms_made: 0,
+        }
+    }
+
+    /// Starts a round, unless rounds are running.
+    pub(super) fn refresh(&mut self, view: &NodeView, may_brake: bool) {
+        {
+            let mut supervised = lock(&self.shared.supervised);
+            let mut ready = view.services.iter().filter(|it| it.state == ServiceState::Ready);
+            supervised.are_all_ready = ready.clone().count() == view.services.len();
+            supervised.circumstances.is_broker_ready = ready.any(|it| it.role == Role::Kafka);
+            supervised.circumstances.may_brake = may_brake;
+            // A combined JVM is named after its broker, which comes last.
+            supervised.jvms = view.services.iter().rev().filter_map(|it| Some((it.role, it.pid?))).collect();
+            supervised.jvms.dedup_by_key(|(_, pid)| *pid);
+        }
+        if self.rounds.as_ref().is_some_and(Pending::is_running) {
+            return;
+        }
+        let watch = Arc::clone(&self.watch);
+        self.rounds = Some(self.worker.spawn(move || {
+            let (watch, machine) = &mut *lock(&watch);
+            while let Some(pause) = watch.round(machine.supervised().circumstances, machine) {
+                std::thread::sleep(pause);
+            }
+        }));
+    }
+
+    pub(super) fn hear_of_brake(&self, is_braked: bool) {
+        lock(&self.shared.supervised).circumstances.hears_of_brake = is_braked;
+    }
+
+    /// Resolves when the other nodes or the supervisor should know the findings at once.
+    pub(super) fn news(&self) -> impl Future<Output = ()> + use<> {
+        let shared = Arc::clone(&self.shared);
+        async move { shared.news.notified().await }
+    }
+
+    /// Whether a nearly full disk has got room since the last call.
+    pub(super) fn take_new_room(&mut self) -> bool {
+        let made = lock(&self.shared.findings).rooms_made;
+        std::mem::replace(&mut self.rooms_made, made) != made
+    }
+
+    /// The lines for the journal.
+    pub(super) fn take_lines(&mut self, now: Moment) -> Vec<(Priority, String)> {
+        self.reminders.lines(now, &lock(&self.shared.findings).shortages)
+    }
+
+    /// Only the codes, because the figures change all the time.
+    pub(super) fn add_to_status_line(&self, view: &mut NodeView) {
+        let findings = lock(&self.shared.findings);
+        let mut codes = codes(&findings);
+        codes.sort_unstable();
+        codes.dedup();
+        if !codes.is_empty() {
+            view.status += &format!("; {}: see kafka-node why", codes.join(", "));
+        }
+    }
+
+    pub(super) fn add_to_report(&self, report: &mut StatusReport) {
+        let findings = lock(&self.shared.findings).clone();
+        report.shortages = findings.shortages;
+        report.figures.space = findings.disks;
+        report.figures.brake = findings.brake.quota;
+    }
+
+    pub(super) fn add_to_facts(&self, facts: &mut NodeFacts) {
+        let Findings { disks, shortages, brake, rooms_made: _ } = lock(&self.shared.findings).clone();
+        // With ZooKeeper each change costs a write.
+        let rounded = |disk: DiskUse| DiskUse { free: disk.free - disk.free % (disk.size / 100).max(1), ..disk };
+        facts.disks = disks.into_iter().map(rounded).collect();
+        facts.shortages = shortages;
+        facts.brake = (brake != BrakeFacts::default()).then_some(brake);
+    }
+}
+
+impl Machine {
+    fn supervised(&self) -> Supervised {
+        lock(&self.shared.supervised).clone()
+    }
+}
+
+impl Site for Machine {
+    fn now(&self) -> Moment {
+        self.clock.now()
+    }
+
+    fn sample(&mut self) -> Vec<Sample> {
+        let supervised = self.supervised();
+        self.full_heaps = self.heaps.sample(self.clock.now(), &supervised.jvms);
+        let mut samples = sample::take(&self.plan.config);
+        for sample in &mut samples {
+            let is_too_late = |it: &DiskUse| {
+                it.paths == sample.paths && it.seconds_left.is_some_and(|left| left < TOO_LATE_FOR_RESERVE)
+            };
+            let may_create = supervised.are_all_ready && !lock(&self.shared.findings).disks.iter().any(is_too_late);
+            let directories = Vec::from_iter(sample.paths.iter().map(PathBuf::from));
+            sample.reserve = reserve::maintain(&self.plan.config, &directories, sample.size, sample.free, may_create);
+        }
+        samples
+    }
+
+    fn look(&mut self, replicas: bool) -> Look {
+        self.child.look_at_space(replicas)
+    }
+
+    fn change(&mut self, change: Change) -> Result<(), String> {
+        let result = self.child.change_brake(change);
+        tracing::debug!(?change, ?result, "changed the brake");
+        result
+    }
+
+    fn publish(&mut self, mut findings: Findings) {
+        findings.shortages.extend(self.full_heaps.iter().cloned());
+        let mut known = lock(&self.shared.findings);
+        if known.brake != findings.brake || known.rooms_made != findings.rooms_made || codes(&known) != codes(&findings)
+        {
+            self.shared.news.notify_one();
+        }
+        *known = findings;
+    }
+}
+
+fn codes(findings: &Findings) -> Vec<&str> {
+    findings.shortages.iter().map(|it| it.code.as_str()).collect()
+}

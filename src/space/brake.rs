@@ -1,0 +1,103 @@
+//! Reads the cluster for the watch over the disks, and changes the brake. Only for a child of the supervisor.
+//!
+//! Effects: asks this node's broker and the store; reads and writes quotas; the wall clock.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use kafka_node_core::space::look::{Look, QuotasSeen, Replica};
+use kafka_node_core::space::quotas::Brake;
+use kafka_node_core::space::watch::Change;
+
+use crate::client::kafka::bootstrap::connect_to_any;
+use crate::cluster::store::Store;
+use crate::cluster::store::topic_settings::MIN_IN_SYNC;
+use crate::config::Config;
+use crate::machine::deadline::Deadline;
+use crate::model::{BrakeFacts, BrokerId};
+
+use super::quota_store::{self, Via};
+
+/// The time for a look or a change. The saved quotas stay for longer after the brake is lifted.
+pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+/// The store may wait for a broker that is dying, and the brake must not.
+const PEERS_LIMIT: Duration = Duration::from_secs(4);
+
+pub(crate) async fn look(config: &Config, store: &Store, with_replicas: bool) -> Look {
+    let deadline = Deadline::after(LIMIT);
+    let quotas = quota_store::read(config, Via::Broker, Deadline::after(LIMIT / 2)).await.map(|it| QuotasSeen::of(&it));
+    if !with_replicas {
+        let is_braked = quotas.as_ref().is_ok_and(|it| it.brake != Brake::Off);
+        return Look { quotas, peers: if is_braked { peers(config, store).await } else { None }, replicas: None };
+    }
+    let peers = peers(config, store).await;
+    // Without ZooKeeper's quorum, each question about settings would block one of the broker's few threads.
+    let may_ask = !config.uses_zookeeper() || peers.is_some() || quotas.is_ok();
+    // The sizes come last, because they count as measured when the reply arrives.
+    Look { quotas, peers, replicas: if may_ask { replicas(config, deadline).await } else { None } }
+}
+
+pub(crate) async fn change(config: &Config, change: Change) -> Result<(), String> {
+    let deadline = Deadline::after(LIMIT);
+    let quotas = quota_store::read(config, Via::Broker, deadline).await?;
+    let steps = change.steps(&quotas, UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+    quota_store::write(config, Via::Broker, &steps, deadline).await
+}
+
+async fn peers(config: &Config, store: &Store) -> Option<BTreeMap<BrokerId, BrakeFacts>> {
+    let online = store.presences(PEERS_LIMIT).await.ok()?;
+    let others = online.into_iter().flatten().filter(|it| it.node != config.this_node().name);
+    let peers = others.filter_map(|online| {
+        let node = config.nodes.iter().find(|node| node.name == online.node)?;
+        // kafka-node 0.5.0 tells only the free space, once a minute.
+        let is_old_and_full =
+            online.facts.disks.is_empty() && online.facts.disk_free_percent.is_some_and(|free| free < 5);
+        let facts = online.facts.brake.unwrap_or_default();
+        // Nor can the cluster count on a node whose quorum member is down, or that is about to stop.
+        let is_tight = facts.is_tight || is_old_and_full || !online.seen.healthy;
+        Some((node.broker, BrakeFacts { is_tight, ..facts }))
+    });
+    Some(peers.collect())
+}
+
+async fn replicas(config: &Config, deadline: Deadline) -> Option<Vec<Replica>> {
+    let mut broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await.ok()?;
+    let directories = broker.log_dirs(deadline.left()).await.ok()?;
+    let names = BTreeSet::from_iter(directories.iter().flat_map(|it| &it.logs).map(|log| log.partition.0.clone()));
+    let names = Vec::from_iter(names);
+    let cluster =
+        broker.metadata(Some(&Vec::from_iter(names.iter().map(String::as_str))), deadline.left()).await.ok()?;
+    let settings = broker.topic_configs(&names, &[MIN_IN_SYNC], deadline.left() / 2).await.unwrap_or_default();
+    let minimum = |topic: &str| settings.get(topic)?.as_ref().ok()?.get(MIN_IN_SYNC)?.trim().parse::<usize>().ok();
+
+    let mut replicas = Vec::new();
+    for directory in directories {
+        // The configuration may write the same path in another way.
+        let configured = config.kafka.log_dirs.iter().find(|path| *path == Path::new(&directory.path));
+        let path = configured.map_or(directory.path, |path| path.display().to_string());
+        for log in directory.logs {
+            let (topic, index) = &log.partition;
+            let partitions = cluster.topics.get(topic).map_or(&[][..], |topic| &topic.partitions);
+            let seen = partitions.binary_search_by_key(index, |it| it.index).ok().and_then(|at| partitions.get(at));
+            let (in_sync, needed) = match seen {
+                Some(seen) if !log.is_future && seen.replicas.contains(&config.this_node().broker) => {
+                    // A dead broker may stay among the in-sync replicas for half a minute.
+                    let live = seen.in_sync.iter().filter(|broker| cluster.brokers.contains_key(broker));
+                    (live.copied().collect(), minimum(topic).unwrap_or(1).min(seen.replicas.len()))
+                }
+                Some(_) | None => (Vec::new(), 0),
+            };
+            replicas.push(Replica {
+                partition: log.partition,
+                directory: path.clone(),
+                bytes: log.bytes,
+                in_sync,
+                needed,
+            });
+        }
+    }
+    Some(replicas)
+}
