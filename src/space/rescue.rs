@@ -1,6 +1,7 @@
 //! The steps of `kafka-node disks rescue`, and the guard that lets a rescued broker start only under the brake.
 //!
-//! Effects: reads and changes the data directories, on threads; through `quota_store` the quotas; the clock.
+//! Effects: reads and changes the data directories, on threads; through `quota_store` the quotas; asks the other
+//! brokers; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -9,12 +10,17 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-pub(crate) use kafka_node_core::space::rescue::is_full;
-use kafka_node_core::space::rescue::{Memory, brake_steps, needs_brake};
+use kafka_node_core::space::rescue::{HALVING, Memory, needs_brake, next_rate};
+pub(crate) use kafka_node_core::space::rescue::{Others, is_full};
+use tokio::time::sleep;
 
 use crate::checks::{Finding, Guard, data_log_dir};
+use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::bootstrap::connect_to_any;
+use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -22,11 +28,13 @@ use crate::machine::host::as_owner_of;
 use crate::model::{Moment, Role, WaitReason};
 
 use super::quota_store::{self, Via};
+use super::quotas::{Brake, Rate, steps};
 use super::reserve::{self, Found, Room};
 use super::sample;
 
 /// For reading and writing the quotas.
-pub(crate) const BRAKE_LIMIT: Duration = Duration::from_secs(15);
+pub(crate) const BRAKE_LIMIT: Duration = Duration::from_secs(20);
+const OTHERS_LIMIT: Duration = Duration::from_secs(8);
 const DISK_LIMIT: Duration = Duration::from_secs(5);
 
 /// A file system with data directories of this node.
@@ -121,12 +129,50 @@ pub(crate) fn disks(config: &Config, skipped: &[PathBuf]) -> (Vec<Disk>, Vec<Str
     (devices.into_values().map(disk).collect(), unread)
 }
 
-/// For children and commands only.
-pub(crate) async fn set_brake(config: &Config, via: Via) -> Result<(), String> {
+/// Takes the next step to the brake that this node's broker needs for its start. The error says why it must still wait.
+/// Only for a child.
+pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
     let deadline = Deadline::after(BRAKE_LIMIT);
-    let quotas = quota_store::read(config, via, deadline).await?;
-    let steps = brake_steps(&quotas, SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
-    if steps.is_empty() { Ok(()) } else { quota_store::write(config, via, &steps, deadline).await }
+    let mut quotas = quota_store::read(config, Via::Quorum, deadline).await?;
+    let before = Brake::of(&quotas);
+    let others = others(config).await;
+    let Some(rate) = next_rate(before, others) else { return Ok(()) };
+    if others == Others::Serve && before.rate().is_some_and(|before| before > rate) {
+        sleep(HALVING).await;
+        quotas = quota_store::read(config, Via::Quorum, deadline).await?;
+    }
+    // Otherwise another node has taken this step.
+    let is_due = Brake::of(&quotas) == before;
+    if is_due {
+        let steps = steps(&quotas, Brake::On(rate), UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+        quota_store::write(config, Via::Quorum, &steps, deadline).await?;
+    }
+    if is_due && rate <= Rate::CRAWL {
+        return Ok(());
+    }
+    Err("another broker still serves producers, so the quota falls in steps, for about a minute".to_owned())
+}
+
+/// Each broker is asked itself: after a lost quorum, the metadata still lists the dead ones.
+pub(crate) async fn others(config: &Config) -> Others {
+    let deadline = Deadline::after(OTHERS_LIMIT);
+    let me = config.this_node().broker;
+    let shared = Arc::new(config.clone());
+    let connections = config.nodes_with(Role::Kafka).map(|node| node.broker).filter(|id| *id != me).map(|id| {
+        let config = Arc::clone(&shared);
+        async move { Some((id, connect_to_any(&config, deadline, |node| node.broker == id).await.ok()?)) }
+    });
+    let mut serving = BTreeMap::from_iter(in_parallel(connections).await.into_iter().flatten().flatten());
+    let ids = Vec::from_iter(serving.keys().copied());
+    let Some((_, mut broker)) = serving.pop_first() else { return Others::AreDown };
+    let Ok(cluster) = broker.metadata(None, deadline.left()).await else { return Others::Serve };
+    let names = Vec::from_iter(cluster.topics.keys().cloned());
+    let Ok(settings) = broker.topic_configs(&names, &[MIN_IN_SYNC], deadline.left()).await else {
+        return Others::Serve;
+    };
+    let minimum = |topic: &str| settings.get(topic)?.as_ref().ok()?.get(MIN_IN_SYNC)?.trim().parse::<usize>().ok();
+    let topics = cluster.topics.iter().map(|(name, topic)| (&topic.partitions[..], minimum(name).unwrap_or(1)));
+    Others::of(me, &ids, topics)
 }
 
 /// ZooKeeper's last transaction log on `disk`, if it is empty. ZooKeeper exits at it, or from 3.9.3 deletes it. Blocks.

@@ -14,7 +14,7 @@ use super::quotas::Rate;
 use super::trend::WINDOW;
 
 /// The time between two halvings. A pause then has at most about 80 s.
-const STEP: Duration = Duration::from_millis(3500);
+pub(super) const STEP: Duration = Duration::from_millis(3500);
 /// With less time left, a long pause is better than a dead broker.
 const EMERGENCY: Duration = Duration::from_secs(20);
 /// The same for a quota below [`Rate::CRAWL`].

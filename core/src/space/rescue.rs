@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use crate::config::ReserveSize;
-use crate::model::Moment;
+use crate::model::{BrokerId, MIB, Moment, PartitionSeen};
 
-use super::quotas::{self, Brake, Changes, Quotas, Rate};
+use super::quotas::{Brake, Rate};
 use super::reserve::{self, Found, Room, SPARE_INODES};
 
+/// The least time between two steps of the quota.
+pub const HALVING: Duration = super::demand::STEP;
+/// A client that sends ten times as much to one broker pauses for less than two minutes.
+const FIRST_QUOTA: u64 = 8 * MIB;
 /// How long a brake counts as set after the JVM that only voted is told to stop. The quorum may be gone without it.
 const CLEARANCE: Duration = Duration::from_secs(300);
 /// The reason of a wait changes at most this often, because the journal gets each new one.
@@ -23,10 +27,43 @@ pub fn needs_brake(setting: ReserveSize, found: Found, room: Room) -> bool {
     found == Found::Released && room.free / 2 < reserve::bytes(setting, room.size)
 }
 
-/// The requests that set the brake of a rescue. They never loosen one.
-pub fn brake_steps(quotas: &Quotas, clock: u64) -> Vec<Changes> {
-    let rate = Brake::of(quotas).rate().map_or(Rate::CRAWL, |rate| rate.min(Rate::CRAWL));
-    quotas::steps(quotas, Brake::On(rate), clock)
+/// What the other brokers do before the start of a rescued one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Others {
+    AreDown,
+    /// Some respond, but partitions wait for this broker.
+    Serve,
+    /// All its partitions accept writes without it.
+    Suffice,
+}
+
+impl Others {
+    /// `topics` has the partitions of each topic, and its `min.insync.replicas`.
+    pub fn of<'a>(
+        me: BrokerId,
+        serving: &[BrokerId],
+        mut topics: impl Iterator<Item = (&'a [PartitionSeen], usize)>,
+    ) -> Others {
+        let waits = |it: &PartitionSeen, minimum: usize| {
+            let in_sync = it.in_sync.iter().filter(|broker| serving.contains(broker)).count();
+            it.replicas.contains(&me) && in_sync < minimum.min(it.replicas.len())
+        };
+        let is_awaited = topics.any(|(partitions, minimum)| partitions.iter().any(|it| waits(it, minimum)));
+        if is_awaited { Others::Serve } else { Others::Suffice }
+    }
+}
+
+/// The quota to set now; `None` if the start needs none. The broker may start at [`Rate::CRAWL`].
+pub fn next_rate(brake: Brake, others: Others) -> Option<Rate> {
+    match (brake.rate(), others) {
+        // No producer waits, and no quota slows a replica that catches up.
+        (_, Others::Suffice) => None,
+        (Some(rate), Others::AreDown | Others::Serve) if rate <= Rate::CRAWL => Some(rate),
+        (_, Others::AreDown) => Some(Rate::CRAWL),
+        // A running broker has measured its clients, and would order pauses of hours.
+        (Some(rate), Others::Serve) => Some(Rate::up_to(rate.bytes() / 2)),
+        (None, Others::Serve) => Some(Rate::up_to(FIRST_QUOTA)),
+    }
 }
 
 /// What a supervisor remembers between the checks before one start of its broker.
@@ -59,7 +96,6 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::MIB;
 
     #[test]
     fn a_disk_that_is_full_needs_the_brake_after_its_release() {
@@ -72,12 +108,23 @@ mod tests {
     }
 
     #[test]
-    fn a_lower_brake_stays() {
-        let set = |steps: Vec<Changes>| -> Quotas {
-            steps.into_iter().flatten().filter_map(|(entity, value)| Some((entity, value?))).collect()
-        };
-        assert_eq!(Brake::of(&set(brake_steps(&Quotas::new(), 1))), Brake::On(Rate::CRAWL));
-        assert!(brake_steps(&set(quotas::steps(&Quotas::new(), Brake::On(Rate::LOWEST), 1)), 2).is_empty());
+    fn the_quota_jumps_only_if_no_broker_serves_and_never_rises() {
+        assert_eq!(next_rate(Brake::Off, Others::AreDown), Some(Rate::CRAWL));
+        assert_eq!(next_rate(Brake::On(Rate::LOWEST), Others::AreDown), Some(Rate::LOWEST));
+        assert_eq!(next_rate(Brake::Off, Others::Suffice), None);
+        let first = next_rate(Brake::Lifted, Others::Serve);
+        let rates = std::iter::successors(first, |rate| next_rate(Brake::On(*rate), Others::Serve));
+        let kilobytes = Vec::from_iter(rates.take(11).map(|rate| rate.bytes() >> 10));
+        assert_eq!(kilobytes, [8192, 4096, 2048, 1024, 512, 256, 128, 64, 32, 16, 16]);
+    }
+
+    #[test]
+    fn a_dead_broker_does_not_count_as_in_sync() {
+        let all = [1, 2, 3].map(BrokerId).to_vec();
+        let seen =
+            [PartitionSeen { index: 0, leader: None, replicas: all.clone(), in_sync: all.clone(), reassigning: false }];
+        let others = |serving| Others::of(BrokerId(1), serving, [(&seen[..], 2)].into_iter());
+        assert_eq!([others(&all[1..]), others(&all[2..])], [Others::Suffice, Others::Serve]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `kafka-node disks rescue`: releases the reserves of this node's full disks. It waits for no other node: the supervisor
 //! sets the brake and starts the broker as soon as there is a quorum.
 //!
-//! Effects: stdout and the terminal; the control socket; through `space::rescue` the disks and the quotas.
+//! Effects: stdout and the terminal; the control socket; through `space::rescue` the disks and the other brokers.
 
 use crate::cli::Exit;
 use crate::cli::common::{block_on, confirm, fail, log_change, print, print_remark, user_and_node};
@@ -9,11 +9,12 @@ use crate::config::Config;
 use crate::model::{MIB, Priority, ServiceState, size};
 use crate::report::ask::{self, ControlError};
 use crate::report::status::StatusReport;
-use crate::space::quota_store::Via;
-use crate::space::rescue::{Disk, disks, empty_log, is_full, remove_empty_log, set_brake};
+use crate::space::rescue::{Disk, Others, disks, empty_log, is_full, others, remove_empty_log};
 use crate::space::reserve::Found;
 
 const UNCHANGED: &str = "nothing was changed";
+const CATCHES_UP: &str = "the other brokers serve without this one, and what it has missed may not fit into the \
+                          reserve; shorten a retention or enlarge the disk first (see kafka-node disks)";
 const NEXT: &str = "next:
   1. run kafka-node disks rescue on each other full node; kafka-node why says what a node waits for
   2. kafka-node disks shows the largest topics: shorten a retention, or add a disk
@@ -43,8 +44,16 @@ pub(super) fn rescue(config: &Config, yes: bool) -> Exit {
         let help = "help: kafka-node disks shows the disks of all nodes, and their largest topics";
         return fail(Exit::No, &format!("{UNCHANGED}: no disk of this node is so full that a reserve helps\n  {help}"));
     }
+    if disks.iter().any(|disk| disk.has_partitions(config) && disk.reserve != Found::Released) {
+        block_on(async {
+            if others(config).await == Others::Suffice {
+                print_remark(Priority::Warning, CATCHES_UP);
+            }
+            Exit::Yes
+        });
+    }
     if !yes && disks.iter().any(|disk| disk.reserve != Found::Released) {
-        let question = "A rescue uses the reserve, and slows all producers of the cluster until there is room. It deletes \
+        let question = "A rescue uses the reserve, and may slow all producers of the cluster until there is room. It deletes \
                         no record. Go on?";
         if let Err(exit) = confirm(question, UNCHANGED) {
             return exit;
@@ -62,9 +71,6 @@ fn carry_out(config: &Config, disks: &mut [Disk]) -> Exit {
         true => status.as_ref().map_or(Broker::Unsupervised, broker_of),
         false => Broker::Unaffected,
     };
-    if broker == Broker::Serves && before > 0 {
-        brake_first(config);
-    }
     let mut exit = Exit::Yes;
     for disk in disks.iter_mut() {
         if let Err(text) = release(config, disk) {
@@ -104,18 +110,6 @@ fn broker_of(status: &StatusReport) -> Broker {
     } else {
         Broker::Down
     }
-}
-
-/// A failure does not end the rescue. It usually means that there is no quorum, and then each node that returns sets the
-/// brake.
-fn brake_first(config: &Config) {
-    block_on(async {
-        match set_brake(config, Via::Broker).await {
-            Ok(()) => print("the brake is on: producers are slowed"),
-            Err(error) => print(&format!("the brake is not set yet, so stop the producers if you can: {error}")),
-        };
-        Exit::Yes
-    });
 }
 
 fn release(config: &Config, disk: &mut Disk) -> Result<(), String> {
@@ -162,8 +156,8 @@ fn outlook(broker: Broker) -> &'static str {
     match broker {
         Broker::Unaffected => "no partition of a topic is on a full disk here, so this node slows no producer",
         Broker::Unsupervised => "kafka-node does not run here; start it with: systemctl start kafka-node",
-        Broker::Down => "as soon as there is a quorum, kafka-node slows the producers and starts the broker",
-        Broker::Serves => "the broker keeps running",
+        Broker::Down => "as soon as there is a quorum, kafka-node slows any waiting producers and starts the broker",
+        Broker::Serves => "the broker keeps running, and kafka-node slows the producers before they use up the reserve",
         Broker::LacksDirectory => {
             "the broker uses an offline directory again only after a restart, which slows the producers first; on one \
              node at a time: systemctl restart kafka-node (kafka-node can-reboot says what that interrupts)"
