@@ -155,6 +155,8 @@ fn of_program(group: Group) -> BTreeSet<String> {
         Group::Node => {
             let mut codes = model(include_str!("../../core/src/model/reason.rs"), &["WaitReason"]);
             codes.extend(of_check());
+            let shortages = include_str!("../../core/src/model/shortage.rs").split(": &str = \"").skip(1);
+            codes.extend(shortages.filter_map(|rest| rest.split('"').next()).map(str::to_owned));
             codes.extend(model(include_str!("../../core/src/model/loss.rs"), &["LossKind"]));
             codes.extend(signatures().chain([&kafka_node::logs::REPEATED]).map(|signature| signature.code.to_owned()));
             codes
