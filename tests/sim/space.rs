@@ -10,10 +10,10 @@ mod world;
 
 use kafka_node_core::model::{GIB, MIB, Reserve, Shortage};
 use kafka_node_core::space::look::QuotasSeen;
-use kafka_node_core::space::quotas::{Brake, Changes, Entity, Name, Quotas, Rate, steps};
+use kafka_node_core::space::quotas::{Brake, Changes, Entity, Name, OWN_CLIENT, Quotas, Rate, steps};
 use kafka_node_core::space::watch::Change;
 
-use self::clients::{Kind, Producer};
+use self::clients::{Kind, Producer, quota_of};
 use self::world::{NODES, World};
 use crate::scaled;
 
@@ -75,6 +75,9 @@ fn schedules() {
         };
         world.run_with(400, crash);
         assert!(world.dead() == 0 && world.is_braked(), "a broker has died, or the brake is off: {world}");
+        if let Some(limit) = quota_of(&before, "p0", OWN_CLIENT) {
+            assert_eq!(quota_of(&world.quotas, "p0", OWN_CLIENT), Some(limit), "a way around a quota: {world}");
+        }
         world.run_with(900, |world, second| {
             short_retention(world, second);
             if second < 200 {

@@ -169,6 +169,7 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
     let number = last_braking(quotas).saturating_add(1).max(clock);
 
     let mut before = Changes::new();
+    let mut exempt = Changes::new();
     let mut lowered = Changes::new();
     let mut entities: BTreeMap<&Entity, f64> = quotas.iter().map(|(entity, value)| (entity, *value)).collect();
     let any_client = Entity::ANY_CLIENT;
@@ -198,12 +199,14 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
         // A quota of a user overrides that of a client id, and the user may be kafka-node's.
         let exemption = Entity { user: entity.user.clone(), ..Entity::client(OWN_CLIENT) };
         if entity.client_id().is_none() && !quotas.contains_key(&exemption) {
-            before.insert(exemption, Some(Rate::UNLIMITED.value()));
+            before.insert(Entity::client(&format!("{MARKER} {number} saves {exemption}")), Some(ABSENT));
+            // Any client may choose that id, so it keeps the operator's limit.
+            exempt.insert(exemption, Some(former.min(Rate::UNLIMITED.value())));
         }
     }
     let mark = |rate: Rate| Changes::from([(marker.clone(), Some(rate.value()))]);
     let first = if marked.is_none() { mark(Rate::UNLIMITED) } else { Changes::new() };
-    vec![first, before, lowered, mark(rate)]
+    vec![first, before, exempt, lowered, mark(rate)]
 }
 
 /// The saved value of a quota that did not exist.
@@ -220,10 +223,15 @@ fn lift(quotas: &Quotas) -> Vec<Changes> {
 }
 
 fn clean(quotas: &Quotas) -> Vec<Changes> {
-    let marker = Entity::client(MARKER);
-    let own = quotas.iter().filter(|(entity, value)| entity.saves().is_some() || **value == Rate::UNLIMITED.value());
-    let removed = own.filter(|(entity, _)| **entity != marker).map(|(entity, _)| (entity.clone(), None));
-    vec![removed.collect(), [(marker, None)].into()]
+    let saved = saved(quotas);
+    let is_exemption = |it: &&Entity| {
+        let is_ours = saved.contains_key(it.to_string().as_str()) || quotas.get(it) == Some(&Rate::UNLIMITED.value());
+        it.client_id() == Some(OWN_CLIENT) && is_ours
+    };
+    let removal = |entity: &Entity| (entity.clone(), None);
+    let exemptions = quotas.keys().filter(is_exemption).map(removal).collect();
+    let values = quotas.keys().filter(|it| it.saves().is_some()).map(removal).collect();
+    vec![exemptions, values, [removal(&Entity::client(MARKER))].into()]
 }
 
 /// The latest saved value of each entity, with the name under which it is saved.
