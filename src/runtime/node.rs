@@ -361,7 +361,11 @@ impl Node {
 
     fn refresh_space(&mut self) {
         let may_brake = self.plan.config.disks.brake && !self.watchdog.is_off();
-        self.space.refresh(&self.supervisor.view(self.reporter.clock.now()), may_brake);
+        self.space.refresh(
+            &self.supervisor.view(self.reporter.clock.now()),
+            may_brake,
+            self.watchdog.switched_off_at(),
+        );
     }
 
     fn follow_space(&mut self) {
@@ -566,6 +570,9 @@ impl Node {
                 self.reporter.announce(&notice, steps);
                 // A broker that has just become ready must not wait for the next tick to publish its release.
                 self.refresh_facts();
+                if matches!(notice, Notice::BrokerReady { .. } | Notice::Exited { .. }) {
+                    self.refresh_space();
+                }
                 self.wall(&notice);
             }
             Action::Reboot => {

@@ -7,6 +7,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use kafka_node_core::space::disk::Sample;
 use kafka_node_core::space::look::{Look, Place};
@@ -51,6 +52,8 @@ struct Shared {
 struct Supervised {
     circumstances: Circumstances,
     are_all_ready: bool,
+    /// Of the watchdog, since 1970.
+    switched_off_at: Option<Duration>,
     jvms: Vec<(Role, i32)>,
 }
 
@@ -88,13 +91,16 @@ impl SpaceWatch {
     }
 
     /// Starts a round, unless rounds are running.
-    pub(super) fn refresh(&mut self, view: &NodeView, may_brake: bool) {
+    pub(super) fn refresh(&mut self, view: &NodeView, may_brake: bool, switched_off_at: Option<Duration>) {
         {
             let mut supervised = lock(&self.shared.supervised);
             let mut ready = view.services.iter().filter(|it| it.state == ServiceState::Ready);
             supervised.are_all_ready = ready.clone().count() == view.services.len();
             supervised.circumstances.is_broker_ready = ready.any(|it| it.role == Role::Kafka);
             supervised.circumstances.may_brake = may_brake;
+            supervised.circumstances.are_writes_refused =
+                view.partitions.is_some_and(|it| it.offline > 0 || it.under_min_isr > Some(0));
+            supervised.switched_off_at = switched_off_at;
             // A combined JVM is named after its broker, which comes last.
             supervised.jvms = view.services.iter().rev().filter_map(|it| Some((it.role, it.pid?))).collect();
             supervised.jvms.dedup_by_key(|(_, pid)| *pid);
@@ -182,6 +188,8 @@ impl Site for Machine {
             let may_create = supervised.are_all_ready && !lock(&self.shared.findings).disks.iter().any(is_too_late);
             let directories = Vec::from_iter(sample.paths.iter().map(PathBuf::from));
             sample.reserve = reserve::maintain(&self.plan.config, &directories, sample.size, sample.free, may_create);
+            sample.is_overruled =
+                supervised.switched_off_at.is_some_and(|at| Some(at) > reserve::changed_at(&directories));
         }
         samples
     }

@@ -16,7 +16,7 @@ use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::config::Config;
 use crate::machine::background::spawn_blocking;
 use crate::machine::clock::rfc3339_millis;
-use crate::model::{Intervention, OffScope, Priority, SharedState, SwitchChange, Switches, WatchdogOff};
+use crate::model::{Intervention, OffScope, Priority, SharedState, SwitchChange, Switches, WatchdogOff, since_1970};
 use crate::report::ask::TALK_LIMIT;
 use crate::report::watchdog::WatchdogReport;
 use crate::report::watchdog_files::{self as files, Interventions};
@@ -85,6 +85,12 @@ impl WatchdogState {
 
     pub(super) fn is_off(&self) -> bool {
         !self.switches.all_off().is_empty()
+    }
+
+    /// When a command has last switched it off, since 1970, if it still is.
+    pub(super) fn switched_off_at(&self) -> Option<Duration> {
+        let by_commands = self.switches.all_off().into_iter().filter(|off| off.scope != OffScope::Configuration);
+        by_commands.filter_map(|off| since_1970(&off.since)).max()
     }
 
     /// Stores what has changed or expired. Returns the event for the supervisor, if it does not know the result yet.

@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) use kafka_node_core::space::reserve::{Found, Room};
 use kafka_node_core::space::reserve::{SPARE_INODES, Step, bytes, step};
@@ -91,6 +91,11 @@ pub(crate) fn find(directories: &[PathBuf]) -> Found {
         Some(sizes) if sizes.is_empty() => Found::Nothing,
         Some(sizes) => Found::Kept(sizes.iter().sum()),
     }
+}
+
+/// When the reserve was made or released, since 1970.
+pub(crate) fn changed_at(directories: &[PathBuf]) -> Option<Duration> {
+    directories.iter().find_map(|it| file_in(it)?.modified().ok()?.duration_since(UNIX_EPOCH).ok())
 }
 
 /// Without the blocks that only root may use.

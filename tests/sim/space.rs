@@ -31,6 +31,15 @@ fn runaway(seed: u64) -> World {
     with_producers(World::new(seed, SMALL, 480 * MIB), 2, 4 * MIB)
 }
 
+fn rescued() -> World {
+    let mut world = with_producers(World::new(0, SMALL, 48 * MIB), 2, 4 * MIB);
+    world.may_brake = false;
+    world.nodes.iter_mut().for_each(|node| node.reserve = Reserve::Released(48 * MIB));
+    let set = steps(&Quotas::new(), Brake::On(Rate::CRAWL), 0).into_iter().flatten();
+    world.quotas = set.map(|(entity, value)| (entity, value.unwrap())).collect();
+    world
+}
+
 fn short_retention(world: &mut World, second: u64) {
     if second % 20 == 1 {
         world.nodes.iter_mut().for_each(|node| node.topic = node.topic.min(node.size / 10));
@@ -131,17 +140,28 @@ fn the_switch_lifts_the_brake_and_then_the_brokers_die() {
 
 #[test]
 fn a_rescue_holds_in_spite_of_the_switch_until_there_is_room() {
-    let mut world = with_producers(World::new(0, SMALL, 48 * MIB), 2, 4 * MIB);
-    world.may_brake = false;
-    world.nodes.iter_mut().for_each(|node| node.reserve = Reserve::Released(48 * MIB));
-    let set = steps(&Quotas::new(), Brake::On(Rate::CRAWL), 0).into_iter().flatten();
-    world.quotas = set.map(|(entity, value)| (entity, value.unwrap())).collect();
+    let mut world = rescued();
     // Kafka's retention takes six minutes by default.
     world.run(420);
     assert!(world.dead() == 0 && world.is_braked(), "{world}");
     world.nodes.iter_mut().for_each(|node| node.reserve = Reserve::Kept(48 * MIB));
     world.run_with(150, short_retention);
     assert_eq!(world.quotas, Quotas::new(), "{world}");
+}
+
+#[test]
+fn a_rescue_outlasts_a_long_log_recovery_but_not_a_later_switch() {
+    let mut world = rescued();
+    world.nodes[2].size = LARGE;
+    world.nodes[2].reserve = Reserve::Missing;
+    world.nodes.iter_mut().take(2).for_each(|node| node.is_dead = true);
+    world.run(700);
+    world.nodes.iter_mut().for_each(|node| node.is_dead = false);
+    world.run(60);
+    assert!(world.dead() == 0 && world.is_braked(), "{world}");
+    world.nodes.iter_mut().for_each(|node| node.is_overruled = true);
+    world.run(30);
+    assert!(!world.is_braked(), "{world}");
 }
 
 #[test]

@@ -32,6 +32,8 @@ pub struct Sample {
     pub inodes: u64,
     pub free_inodes: u64,
     pub reserve: Reserve,
+    /// The watchdog was switched off after the release of the reserve.
+    pub is_overruled: bool,
     /// The quorum member writes to it.
     pub has_vote: bool,
 }
@@ -49,7 +51,7 @@ pub(super) struct Disk {
 impl Sample {
     /// Without a forecast.
     pub fn usage(&self) -> DiskUse {
-        let Sample { paths, size, free, inodes, free_inodes, reserve, has_vote: _ } = self.clone();
+        let Sample { paths, size, free, inodes, free_inodes, reserve, .. } = self.clone();
         let percent = (u128::from(free_inodes) * 100).checked_div(inodes.into());
         let free_inodes_percent = percent.map(|percent| u8::try_from(percent).unwrap_or(100));
         DiskUse { paths, size, free, free_inodes_percent, seconds_left: None, reserve }
@@ -88,6 +90,12 @@ impl Disk {
 
     pub(super) fn is_released(&self) -> bool {
         matches!(self.sample.reserve, Reserve::Released(_))
+    }
+
+    /// Whether a released reserve is all its room, and enough of that is left for a start.
+    pub(super) fn lives_on_reserve(&self) -> bool {
+        let Reserve::Released(bytes) = self.sample.reserve else { return false };
+        self.is_in_margin() && self.sample.free >= bytes / 4 && !self.sample.is_overruled
     }
 
     /// The bytes that the brake keeps free, because quotas leak. `rate` is that of the producers without a brake.

@@ -29,7 +29,7 @@ const BLIND_PATIENCE: Duration = Duration::from_secs(120);
 /// The saved quotas outlast any request that another node has decided on before the brake was lifted.
 const CLEAN_AFTER: Duration = Duration::from_secs(20);
 /// A rescued broker keeps the brake on for this long while it starts.
-const START_LIMIT: Duration = Duration::from_secs(600);
+const START_LIMIT: Duration = Duration::from_secs(900);
 /// So many looks after a broker's start try to find a brake from before.
 const TRIES: u8 = 5;
 
@@ -52,6 +52,8 @@ pub struct Circumstances {
     pub may_brake: bool,
     /// The shared state shows a brake.
     pub hears_of_brake: bool,
+    /// Partitions are offline, or below `min.insync.replicas`.
+    pub are_writes_refused: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,8 +104,6 @@ struct Watched {
     demand: Option<Demand>,
     /// An operator's rescue overrides the switch until then.
     ordered_until: Moment,
-    /// The operator has switched the brake off after the rescue.
-    is_overruled: bool,
     /// The quorum, or a partition, for which the cluster needs the disk.
     needed_by: Option<String>,
 }
@@ -139,9 +139,6 @@ impl Watch {
 
     /// Does what is due. Returns the pause before the next round, if that cannot wait for the supervisor's tick.
     pub fn round(&mut self, circumstances: Circumstances, site: &mut impl Site) -> Option<Duration> {
-        if self.circumstances.may_brake && !circumstances.may_brake {
-            self.disks.iter_mut().for_each(|it| it.is_overruled = true);
-        }
         self.circumstances = circumstances;
         let samples = site.sample();
         self.add(site.now(), samples);
@@ -164,25 +161,17 @@ impl Watch {
         let mut before = std::mem::take(&mut self.disks);
         for sample in samples {
             let known = before.iter().position(|it| it.disk.sample.paths == sample.paths);
-            let new = || Watched {
-                disk: Disk::new(),
-                demand: None,
-                ordered_until: Moment::ZERO,
-                is_overruled: false,
-                needed_by: None,
-            };
+            let new = || Watched { disk: Disk::new(), demand: None, ordered_until: Moment::ZERO, needed_by: None };
             let mut watched = known.map_or_else(new, |index| before.swap_remove(index));
             let disk = &mut watched.disk;
             let lacked_bytes = disk.is_nearly_full();
             let lacked_inodes = disk.has_few_inodes();
-            let was_released = disk.is_released();
             disk.add(now, sample, self.quotas.brake.rate().is_some());
             if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
                 self.rooms_made = self.rooms_made.wrapping_add(1);
             }
             if disk.is_released() {
-                watched.ordered_until = now + CALM;
-                watched.is_overruled &= was_released;
+                watched.ordered_until = if disk.sample.is_overruled { now } else { now + CALM };
             }
             if !self.circumstances.is_broker_ready {
                 watched.demand = None;
@@ -198,7 +187,7 @@ impl Watch {
             self.tries_left = TRIES;
             self.is_new = true;
         }
-        let is_rescued = self.is_new && self.disks.iter().any(|it| it.disk.is_released() && it.disk.is_in_margin());
+        let is_rescued = self.is_new && self.disks.iter().any(|it| it.disk.lives_on_reserve());
         self.rescued_since = is_rescued.then(|| self.rescued_since.unwrap_or(now));
     }
 
@@ -308,7 +297,12 @@ impl Watch {
             self.too_low_since = None;
             return Brake::On(own.map_or(quota, |own| own.min(quota)));
         }
-        let patience = if look.peers.is_some() && !self.is_new { PATIENCE } else { BLIND_PATIENCE };
+        let patience = match &look.peers {
+            Some(_) if !self.is_new => PATIENCE,
+            // Rescued brokers cannot publish their demands in a topic that waits for them.
+            None if self.circumstances.are_writes_refused => START_LIMIT,
+            Some(_) | None => BLIND_PATIENCE,
+        };
         if now.since(*self.too_low_since.get_or_insert(now)) < patience {
             return Brake::On(quota);
         }
@@ -316,7 +310,7 @@ impl Watch {
     }
 
     fn may_brake_for(&self, now: Moment, watched: &Watched) -> bool {
-        self.circumstances.may_brake || (now < watched.ordered_until && !watched.is_overruled)
+        self.circumstances.may_brake || now < watched.ordered_until
     }
 
     fn demand(&self, now: Moment) -> Option<Rate> {
@@ -329,7 +323,12 @@ impl Watch {
         for watched @ Watched { disk, demand, needed_by, .. } in &self.disks {
             let is_ready = self.circumstances.is_broker_ready;
             shortages.extend(warnings::of_disk(disk, demand.and(needed_by.as_deref()), is_ready));
-            if is_ready && self.lacks_sizes && quota.is_none() && disk.is_endangered_by(disk.bytes.rate()) {
+            if is_ready
+                && self.lacks_sizes
+                && quota.is_none()
+                && demand.is_none()
+                && disk.is_endangered_by(disk.bytes.rate())
+            {
                 shortages.push(warnings::failed(disk, "its broker does not tell the sizes of its partitions"));
             }
             let Some(demand) = demand else { continue };

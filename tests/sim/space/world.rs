@@ -23,6 +23,7 @@ pub struct Node {
     pub topic: u64,
     pub other_files: u64,
     pub reserve: Reserve,
+    pub is_overruled: bool,
     pub is_dead: bool,
     pub is_behind: bool,
     pub findings: Findings,
@@ -143,6 +144,7 @@ impl World {
     fn supervise(&mut self, n: usize) {
         let hears_of_brake =
             self.nodes.iter().filter_map(|node| node.presence).any(|it| it.quota.or(it.demand).is_some());
+        let are_writes_refused = self.dead() >= 2;
         let node = &mut self.nodes[n];
         if self.tick.is_multiple_of(2 * TICKS) {
             node.presence = node.watch.as_ref().map(|_| node.findings.brake);
@@ -151,7 +153,12 @@ impl World {
             return;
         }
         let Some(mut watch) = node.watch.take() else { return };
-        let circumstances = Circumstances { is_broker_ready: !node.is_dead, may_brake: self.may_brake, hears_of_brake };
+        let circumstances = Circumstances {
+            is_broker_ready: !node.is_dead,
+            may_brake: self.may_brake,
+            hears_of_brake,
+            are_writes_refused,
+        };
         let pause = watch.round(circumstances, &mut At { world: self, n });
         self.nodes[n].next_round =
             self.tick + pause.map_or(HEARTBEAT, |it| it.as_secs() * TICKS + self.rng.below(TICKS));
@@ -197,6 +204,7 @@ impl Site for At<'_> {
             free: node.free(),
             reserve: node.reserve,
             has_vote: true,
+            is_overruled: node.is_overruled,
             ..Sample::default()
         }]
     }
