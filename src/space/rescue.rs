@@ -10,7 +10,6 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use kafka_node_core::space::rescue::{HALVING, Memory, needs_brake, next_rate};
@@ -18,8 +17,10 @@ pub(crate) use kafka_node_core::space::rescue::{Others, is_full};
 use tokio::time::sleep;
 
 use crate::checks::{Finding, Guard, data_log_dir};
+use crate::client::connection::connector::Connector;
+use crate::client::connection::dial::NoConnection;
 use crate::client::connection::parallel::in_parallel;
-use crate::client::kafka::bootstrap::connect_to_any;
+use crate::client::kafka::broker::{KafkaError, KafkaErrorKind};
 use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
 use crate::machine::background::spawn;
@@ -150,29 +151,50 @@ pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
     if is_due && rate <= Rate::CRAWL {
         return Ok(());
     }
-    Err("another broker still serves producers, so the quota falls in steps, for about a minute".to_owned())
+    Err("another broker may still serve producers, so the quota falls in steps, for about a minute".to_owned())
 }
 
 /// Each broker is asked itself: after a lost quorum, the metadata still lists the dead ones.
 pub(crate) async fn others(config: &Config) -> Others {
     let deadline = Deadline::after(OTHERS_LIMIT);
     let me = config.this_node().broker;
-    let shared = Arc::new(config.clone());
-    let connections = config.nodes_with(Role::Kafka).map(|node| node.broker).filter(|id| *id != me).map(|id| {
-        let config = Arc::clone(&shared);
-        async move { Some((id, connect_to_any(&config, deadline, |node| node.broker == id).await.ok()?)) }
+    let others = config.nodes_with(Role::Kafka).filter(|node| node.broker != me);
+    let connections = others.filter_map(|node| {
+        let id = node.broker;
+        let connector = Connector::to_listener(config, config.this_node().client_listener()?);
+        let mut client = connector.client(node.client_listener()?.advertised.to_string());
+        Some(async move { client.connect(OTHERS_LIMIT / 4).await.map(|()| (id, client)) })
     });
-    let mut serving = BTreeMap::from_iter(in_parallel(connections).await.into_iter().flatten().flatten());
+    let replies = Vec::from_iter(in_parallel(connections).await.into_iter().flatten());
+    // The supervisor of a broker that waits closes the connection. Silence or a failed login proves nothing.
+    let is_down = |it: &KafkaError| {
+        matches!(it.kind, KafkaErrorKind::NoConnection(NoConnection::Refused) | KafkaErrorKind::Broken(_))
+    };
+    if replies.iter().all(|reply| reply.as_ref().is_err_and(is_down)) {
+        return Others::AreDown;
+    }
+    let mut serving = BTreeMap::from_iter(replies.into_iter().flatten());
     let ids = Vec::from_iter(serving.keys().copied());
-    let Some((_, mut broker)) = serving.pop_first() else { return Others::AreDown };
-    let Ok(cluster) = broker.metadata(None, deadline.left()).await else { return Others::Serve };
+    let Some((_, mut broker)) = serving.pop_first() else { return Others::Serve };
+    let Ok(mut cluster) = broker.metadata(None, deadline.left()).await else { return Others::Serve };
     let names = Vec::from_iter(cluster.topics.keys().cloned());
     let Ok(settings) = broker.topic_configs(&names, &[MIN_IN_SYNC], deadline.left()).await else {
         return Others::Serve;
     };
     let minimum = |topic: &str| settings.get(topic)?.as_ref().ok()?.get(MIN_IN_SYNC)?.trim().parse::<usize>().ok();
+    for (name, topic) in &mut cluster.topics {
+        topic.partitions.retain(|it| it.replicas != [me] || has_records(config, name, it.index));
+    }
     let topics = cluster.topics.iter().map(|(name, topic)| (&topic.partitions[..], minimum(name).unwrap_or(1)));
     Others::of(me, &ids, topics)
+}
+
+/// A forgotten topic without records is no reason to slow all producers.
+fn has_records(config: &Config, topic: &str, index: i32) -> bool {
+    let directories =
+        config.kafka.log_dirs.iter().filter_map(|it| fs::read_dir(it.join(format!("{topic}-{index}"))).ok());
+    let mut files = directories.flatten().flatten().map(|entry| entry.path());
+    files.any(|path| path.extension().is_some_and(|it| it == "log") && !is_empty(&path))
 }
 
 /// ZooKeeper's last transaction log on `disk`, if it is empty. ZooKeeper exits at it, or from 3.9.3 deletes it. Blocks.

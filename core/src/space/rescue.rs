@@ -31,7 +31,7 @@ pub fn needs_brake(setting: ReserveSize, found: Found, room: Room) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Others {
     AreDown,
-    /// Some respond, but partitions wait for this broker.
+    /// Some may serve, but partitions wait for this broker.
     Serve,
     /// All its partitions accept writes without it.
     Suffice,
