@@ -22,7 +22,7 @@ pub(super) fn of_disk(disk: &Disk, braked_for: Option<&str>, is_broker_ready: bo
         let end = left.filter(|left| !left.is_zero()).map(|left| format!(", and is full in about {}", about(left)));
         let (cause, remedy) = cause(disk);
         let room = format!("{} of {} free", size(disk.sample.free), size(disk.sample.size));
-        let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.is_released();
+        let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.lives_on_reserve();
         let need = braked_for.map(|what| format!("; {what} needs this disk")).unwrap_or_default();
         let text = format!("{name} has {room}{}{cause}{need}", end.unwrap_or_default());
         all.push(Shortage::new(code, text, if is_down { RESCUE } else { remedy }));
@@ -46,7 +46,11 @@ pub(super) fn brake_on(quota: Rate) -> Shortage {
         "kafka-node slows the producers, so that no disk gets full: each client may send {} to each broker",
         per_second(quota.bytes())
     );
-    Shortage::new(Shortage::BRAKE_ON, text, "the brake ends when there is room; kafka-node disks shows what to shorten")
+    let mut remedy = "the brake ends when there is room; kafka-node disks shows what to shorten".to_owned();
+    if quota < Rate::CRAWL {
+        remedy += "; then restart Java producers, which may otherwise pause for many minutes";
+    }
+    Shortage::new(Shortage::BRAKE_ON, text, remedy)
 }
 
 pub(super) fn switched_off(disk: &Disk) -> Shortage {

@@ -13,8 +13,9 @@ use crate::space::rescue::{Disk, Others, disks, empty_log, is_full, others, remo
 use crate::space::reserve::Found;
 
 const UNCHANGED: &str = "nothing was changed";
-const CATCHES_UP: &str = "the other brokers serve without this one, and what it has missed may not fit into the \
-                          reserve; shorten a retention or enlarge the disk first (see kafka-node disks)";
+const CATCHES_UP: &str = "the other brokers serve without this one. It fetches what it has missed before its retention \
+                          deletes anything, and exits again if that exceeds the reserve. Then enlarge its disk, or \
+                          shorten a retention and treat the disk as a failed one (see \"A disk is full\" in the manual)";
 const NEXT: &str = "next:
   1. run kafka-node disks rescue on each other full node; kafka-node why says what a node waits for
   2. kafka-node disks shows the largest topics: shorten a retention, or add a disk
@@ -44,7 +45,7 @@ pub(super) fn rescue(config: &Config, yes: bool) -> Exit {
         let help = "help: kafka-node disks shows the disks of all nodes, and their largest topics";
         return fail(Exit::No, &format!("{UNCHANGED}: no disk of this node is so full that a reserve helps\n  {help}"));
     }
-    if disks.iter().any(|disk| disk.has_partitions(config) && disk.reserve != Found::Released) {
+    if disks.iter().any(|disk| disk.has_partitions(config)) {
         block_on(async {
             if others(config).await == Others::Suffice {
                 print_remark(Priority::Warning, CATCHES_UP);
