@@ -42,6 +42,9 @@ pub struct DiskUse {
     /// Until space or inodes run out; `None` if the disk does not fill.
     pub seconds_left: Option<u64>,
     pub reserve: Reserve,
+    /// What grows is not the topics. That is only measured in danger.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub other_files_grow: bool,
 }
 
 /// The file that keeps room for a start on a full disk.

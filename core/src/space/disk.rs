@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::model::{DiskUse, GIB, MIB, Moment, Reserve};
 
-use super::growth::Growth;
+use super::growth::{Cause, Growth};
 use super::trend::Trend;
 
 /// The room above the margin must last this many seconds. Halving a quota ten times takes that long.
@@ -54,7 +54,7 @@ impl Sample {
         let Sample { paths, size, free, inodes, free_inodes, reserve, .. } = self.clone();
         let percent = (u128::from(free_inodes) * 100).checked_div(inodes.into());
         let free_inodes_percent = percent.map(|percent| u8::try_from(percent).unwrap_or(100));
-        DiskUse { paths, size, free, free_inodes_percent, seconds_left: None, reserve }
+        DiskUse { paths, size, free, free_inodes_percent, reserve, ..DiskUse::default() }
     }
 }
 
@@ -165,6 +165,7 @@ impl Disk {
 
     pub(super) fn usage(&self) -> DiskUse {
         let left = [self.bytes.time_left(), self.inodes.time_left()].into_iter().flatten().min();
-        DiskUse { seconds_left: left.map(|left| left.as_secs()), ..self.sample.usage() }
+        let other_files_grow = self.growth.cause() == Cause::OtherFiles;
+        DiskUse { seconds_left: left.map(|left| left.as_secs()), other_files_grow, ..self.sample.usage() }
     }
 }

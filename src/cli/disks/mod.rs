@@ -165,18 +165,22 @@ fn shortages(usage: &Usage) -> Vec<String> {
 }
 
 fn sentences(advice: &Advice) -> [String; 2] {
+    const DELETES: &str = "To make room, add a disk, or run this command. It PERMANENTLY DELETES";
     let fills = |topic, but| format!("The topic {topic} fills the disks most, but {but}.");
     let (first, second) = match advice {
-        Advice::Shorten { topic, limit } => {
-            let records = match *limit {
-                Limit::Bytes(bytes) => format!("the oldest records of {topic}, down to {} a partition", amount(bytes)),
-                Limit::Age { retention_ms, .. } => format!("all records of {topic} older than {}", age(retention_ms)),
-            };
-            (
-                format!("To make room, add a disk, or run this command. It PERMANENTLY DELETES {records}."),
-                "Choose a higher limit if that frees enough. By default, Kafka takes up to 6 minutes to apply it.",
-            )
-        }
+        Advice::Shorten { topic, limit: Limit::Bytes(bytes) } => (
+            format!("{DELETES} the oldest records of {topic}, down to {} a partition.", amount(*bytes)),
+            "Choose a higher limit if that frees enough. Run it once: by default, Kafka takes up to 6 minutes to apply it.",
+        ),
+        Advice::Shorten { topic, limit: Limit::Age { retention_ms, .. } } => (
+            format!("{DELETES} NEARLY ALL records of {topic}: those older than {}.", age(*retention_ms)),
+            "Kafka deletes only whole segments, and takes up to 12 minutes. Afterwards restore both settings: a short \
+             segment.ms with a long retention makes too many files.",
+        ),
+        Advice::Inodes => (
+            "The disks have space, but run out of inodes.".to_owned(),
+            "du --inodes -x shows where the files are. Do not delete files of Kafka or ZooKeeper.",
+        ),
         Advice::Compacted(topic) => (
             fills(topic, "its cleanup.policy ignores the retention"),
             "Add a disk, or shorten the retention of another topic. kafka-node why reports a failed log cleaner.",
@@ -189,7 +193,7 @@ fn sentences(advice: &Advice) -> [String; 2] {
             "Check that its uploads work, and lower local.retention.ms or local.retention.bytes.",
         ),
         Advice::OtherFiles => (
-            "Other files take more of the short disks than all topics.".to_owned(),
+            "Other files fill the short disks more than the topics do.".to_owned(),
             "Find them with du -x on those nodes. Do not delete files of Kafka or ZooKeeper.",
         ),
         Advice::Unknown => (

@@ -20,6 +20,7 @@ pub(crate) enum Advice {
     Internal(String),
     Tiered(String),
     OtherFiles,
+    Inodes,
     /// No broker has reported the topics on these disks, or their settings.
     Unknown,
 }
@@ -28,7 +29,7 @@ pub(crate) enum Advice {
 pub(crate) enum Limit {
     /// For each partition.
     Bytes(u64),
-    /// Kafka deletes whole segments, and keeps one that is still written. So a partition with few must begin new ones.
+    /// Kafka deletes whole segments, and keeps one that is still written. So a partition with only one must begin new ones.
     Age { retention_ms: u64, segment_ms: u64 },
 }
 
@@ -47,8 +48,10 @@ impl Limit {
 /// `topics` are those on the `disks`.
 pub(super) fn choose<'a>(disks: impl IntoIterator<Item = &'a Disk>, topics: &[TopicUse]) -> Advice {
     let weight = |topic: &TopicUse| topic.bytes.saturating_add(topic.growth.unwrap_or(0).saturating_mul(HORIZON));
-    let other = disks.into_iter().filter_map(|disk| disk.other_bytes).fold(0, u64::saturating_add);
-    if other > topics.iter().map(weight).fold(0, u64::saturating_add) {
+    let disks = Vec::from_iter(disks);
+    let other = disks.iter().filter_map(|disk| disk.other_bytes).fold(0, u64::saturating_add);
+    if disks.iter().any(|disk| disk.other_files_grow) || other > topics.iter().map(weight).fold(0, u64::saturating_add)
+    {
         return Advice::OtherFiles;
     }
     let Some(top) = topics.iter().max_by_key(|topic| weight(topic)) else { return Advice::Unknown };
@@ -66,8 +69,10 @@ pub(super) fn choose<'a>(disks: impl IntoIterator<Item = &'a Disk>, topics: &[To
 fn shorter(topic: &TopicUse) -> Limit {
     // -1 is no limit.
     let current = |key| topic.number(key).and_then(|it| u64::try_from(it).ok()).unwrap_or(u64::MAX);
-    if topic.largest_replica / 2 >= current(SEGMENT_BYTES) {
-        return Limit::Bytes(topic.largest_replica.min(current(RETENTION_BYTES)) / 2);
+    // The oldest segment goes only if the others have at least the limit.
+    let others = topic.largest_replica.saturating_sub(current(SEGMENT_BYTES));
+    if others >= current(SEGMENT_BYTES) / 10 {
+        return Limit::Bytes(others.min(topic.largest_replica.min(current(RETENTION_BYTES)) / 2));
     }
     Limit::Age {
         retention_ms: SHORT_RETENTION_MS.min(current(RETENTION_MS) / 2),

@@ -102,8 +102,11 @@ pub(crate) fn read(config: &Config) -> Usage {
     let short = Vec::from_iter(config.nodes.iter().zip(&nodes).filter(|(_, it)| it.is_short()));
     let on_short_disks = short.iter().filter_map(|(node, it)| Some(replicas_of(node)?.within(&it.tightest()?.paths)));
     let candidates = topics::rank(on_short_disks.flatten(), &brokers.settings);
-    let advice =
-        (!short.is_empty()).then(|| advice::choose(short.iter().filter_map(|(_, it)| it.tightest()), &candidates));
+    let advice = match &short[..] {
+        [] => None,
+        short if short.iter().all(|(_, it)| it.lacks_only_inodes()) => Some(Advice::Inodes),
+        short => Some(advice::choose(short.iter().filter_map(|(_, it)| it.tightest()), &candidates)),
+    };
     Usage {
         brake: facts.values().filter_map(|it| it.brake?.quota).min(),
         topics: topics::rank(brokers.replicas.values().flatten().flat_map(Replicas::all), &brokers.settings),

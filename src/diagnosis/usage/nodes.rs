@@ -29,12 +29,21 @@ pub(crate) struct Disk {
     pub topic_bytes: Option<u64>,
     /// Neither topics nor the reserve.
     pub other_bytes: Option<u64>,
+    #[serde(skip)]
+    pub other_files_grow: bool,
 }
 
 impl NodeUse {
     pub(super) fn is_short(&self) -> bool {
         let codes = [Shortage::DISK_FILLS, Shortage::DISK_FULL, Shortage::DISK_INODES, Shortage::RESERVE_RELEASED];
         self.shortages.iter().any(|it| codes.contains(&it.code.as_str())) || self.disks.iter().any(Disk::is_full)
+    }
+
+    pub(super) fn lacks_only_inodes(&self) -> bool {
+        let has = |code| self.shortages.iter().any(|it| it.code == code);
+        let has_room = self.disks.iter().all(|it| it.free_percent() >= FULL_PERCENT);
+        let lacks_inodes = has(Shortage::DISK_INODES) || self.disks.iter().any(Disk::is_full);
+        lacks_inodes && has_room && !has(Shortage::DISK_FILLS)
     }
 
     /// The disk that runs out first.
@@ -70,8 +79,9 @@ pub(super) fn add_measured(reported: &mut Vec<DiskUse>, measured: Vec<DiskUse>) 
 pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Replicas>) -> NodeUse {
     let NodeFacts { disks, log_dirs, mut shortages, .. } = facts.cloned().unwrap_or_default();
     shortages.retain(|it| it.code != Shortage::HEAP_FULL);
-    let reported =
-        disks.into_iter().map(|DiskUse { paths, size, free, free_inodes_percent, seconds_left, reserve }| Disk {
+    let reported = disks.into_iter().map(
+        |DiskUse { paths, size, free, free_inodes_percent, seconds_left, reserve, other_files_grow }| Disk {
+            other_files_grow,
             paths,
             size,
             free,
@@ -79,7 +89,8 @@ pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Repl
             seconds_left,
             reserve: Some(reserve),
             ..Disk::default()
-        });
+        },
+    );
     let mut disks = Vec::from_iter(reported);
 
     // Brokers and kafka-node 0.5.0 report directories, and not which of them share a file system.

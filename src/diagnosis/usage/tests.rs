@@ -62,7 +62,8 @@ fn the_advice_frees_whole_segments_and_raises_no_limit() {
     let age = |retention_ms| shorten(Limit::Age { retention_ms, segment_ms: 60_000 });
     assert_eq!(choose([], &[topic("t", 1000, &[])]), shorten(Limit::Bytes(500)));
     assert_eq!(choose([], &[topic("t", 1000, &[(RETENTION_BYTES, "400")])]), shorten(Limit::Bytes(200)));
-    assert_eq!(choose([], &[topic("t", 199, &[(RETENTION_MS, "8000")])]), age(4000));
+    assert_eq!(choose([], &[topic("t", 150, &[])]), shorten(Limit::Bytes(50)));
+    assert_eq!(choose([], &[topic("t", 99, &[(RETENTION_MS, "8000")])]), age(4000));
     let runaway = TopicUse { growth: Some(10), ..topic("t", 50, &[]) };
     assert_eq!(choose([], &[topic("large", 1000, &[]), runaway]), age(300_000));
 }
@@ -74,5 +75,9 @@ fn no_deletion_is_suggested_that_would_not_help() {
     assert_eq!(of(topic("t", 9, &[(TIERED, "true")])), Advice::Tiered("t".to_owned()));
     assert_eq!(of(topic("__t", 9, &[])), Advice::Internal("__t".to_owned()));
     assert_eq!(of(TopicUse { bytes: 9, ..TopicUse::default() }), Advice::Unknown);
+    assert_eq!(
+        choose([&Disk { other_files_grow: true, ..Disk::default() }], &[topic("t", 9, &[])]),
+        Advice::OtherFiles
+    );
     assert_eq!(choose([&Disk { other_bytes: Some(10), ..Disk::default() }], &[topic("t", 9, &[])]), Advice::OtherFiles);
 }
