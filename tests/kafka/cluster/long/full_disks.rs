@@ -41,16 +41,16 @@ fn combined_nodes_brake_their_producers_and_are_rescued_without_the_brake() {
     fill_twice(combined::bed("127.0.231", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true"), None);
 }
 
-#[test]
-fn nodes_with_zookeeper_brake_their_producers_and_are_rescued_without_the_brake() {
-    budget::take(6, 600);
-    fill_twice(Bed::new("127.0.232", 3, JAVA_11, ""), Some("zookeeper"));
-}
-
 mod variants {
     use super::*;
     use crate::cluster::bed::QUICK;
     use crate::cluster::long::securing;
+
+    #[test]
+    fn nodes_with_zookeeper_brake_their_producers_and_are_rescued_without_the_brake() {
+        budget::take(6, 600);
+        fill_twice(Bed::new("127.0.232", 3, JAVA_11, ""), Some("zookeeper"));
+    }
 
     #[test]
     fn secured_nodes_brake_their_producers_and_are_rescued_without_the_brake() {
@@ -89,6 +89,8 @@ fn fill_twice(bed: Bed, member: Option<&str>) {
 
     the_brake_holds(&mut story);
     room_ends_the_brake(&story, &quotas);
+    let figures = story.flood.figures();
+    assert!(PRODUCERS.iter().all(|producer| figures[producer]["failed"] == 0), "{figures}");
     a_full_cluster_is_rescued(&mut story);
     room_ends_the_brake(&story, &quotas);
 }
@@ -96,7 +98,7 @@ fn fill_twice(bed: Bed, member: Option<&str>) {
 fn the_brake_holds(story: &mut Story) {
     story.until_why(1, &["disk-fills", TOPIC]);
     story.until_why(2, &["brake-on"]);
-    story.run(3, "disks --json", TOPIC);
+    story.run(3, "disks", TOPIC);
     story.bed.restart_supervisor(1);
     story.bed.until(1, "ready again", LIMIT, ready);
     story.until_all("the quota is at most 64 kB/s", |status| brake(status).is_some_and(|rate| rate <= 64 << 10));
@@ -114,8 +116,6 @@ fn room_ends_the_brake(story: &Story, quotas: &str) {
     story.until_all("the brake is off", |status| ready(status) && brake(status).is_none());
     story.until(&format!("the quotas are {quotas}"), || story.flood.ask("quotas") == quotas);
     story.until_consumed();
-    let figures = story.flood.figures();
-    assert!(PRODUCERS.iter().all(|producer| figures[producer]["failed"] == 0), "{figures}");
 }
 
 fn a_full_cluster_is_rescued(story: &mut Story) {

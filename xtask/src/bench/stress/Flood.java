@@ -49,7 +49,10 @@ public class Flood {
         exit(0);
     }
 
+    static volatile boolean isExiting;
+
     static void exit(int code) {
+        isExiting = true;
         ProcessHandle.current().children().filter(ProcessHandle::destroyForcibly).forEach(it -> it.onExit().join());
         Runtime.getRuntime().halt(code);
     }
@@ -62,7 +65,7 @@ public class Flood {
                     var settings = Map.of("min.insync.replicas", "" + Math.min(brokers, 2));
                     admin.createTopics(List.of(new NewTopic(TOPIC, 3, (short) brokers).configs(settings))).all().get();
                     background(Flood::produce);
-                    background(() -> produceWithKcat(arguments));
+                    background(() -> keepProducingWithKcat(arguments));
                     background(Flood::consume);
                     return "done";
                 case "set": // KEY VALUE
@@ -94,6 +97,17 @@ public class Flood {
         own.putAll(Map.of("batch.size", "131072", "linger.ms", "50"));
         var producer = new KafkaProducer<>(own, new StringSerializer(), new StringSerializer());
         pace(() -> producer.send(new ProducerRecord<>(TOPIC, VALUE), (written, error) -> ofJava.count(error)));
+    }
+
+    /** After an outage, a broker of Kafka 2.6 denies for a moment that the topic exists, and kcat exits at that. */
+    static void keepProducingWithKcat(String[] arguments) throws Exception {
+        for (; !isExiting; Thread.sleep(1000)) {
+            try {
+                produceWithKcat(arguments);
+            } catch (IOException exited) {
+                ofKcat.count(exited);
+            }
+        }
     }
 
     static void produceWithKcat(String[] arguments) throws Exception {
