@@ -280,3 +280,38 @@ fn a_clean_up_spares_what_the_next_braking_has_just_saved() {
     go(&mut quotas, Brake::Off);
     assert_eq!(quotas, before);
 }
+
+/// Kafka deletes whole segments, so the teeth differ, and the first ones come late.
+#[test]
+fn a_new_saw_tooth_on_a_tiny_disk_is_braked_only_in_its_last_minute_and_not_for_long() {
+    for seed in 0..20 {
+        for (rate, most) in [(MIB / 2, 0), (MIB, 1)] {
+            let mut world = with_producers(World::new(seed, SMALL, 54 * MIB), 1, rate);
+            let kept = world.nodes[0].topic + 4 * MIB;
+            world.run_with(600, |world, second| {
+                if second % 10 == 0 {
+                    world
+                        .nodes
+                        .iter_mut()
+                        .for_each(|it| it.topic -= it.topic.saturating_sub(kept) / (2 * MIB) * 2 * MIB);
+                }
+            });
+            assert!(world.brakings <= most && !world.is_braked() && world.dead() == 0, "{rate}: {world}");
+        }
+    }
+}
+
+#[test]
+fn a_retention_that_deletes_too_little_does_not_hide_a_runaway() {
+    for seed in 0..20 {
+        let mut world = runaway(seed);
+        let mut before = world.nodes[0].topic;
+        world.run_with(450, |world, second| {
+            if second % 15 == 0 {
+                world.nodes.iter_mut().for_each(|it| it.topic -= it.topic.saturating_sub(before) / 3);
+                before = world.nodes[0].topic;
+            }
+        });
+        assert_eq!((world.dead(), world.brakings), (0, 1), "{world}");
+    }
+}

@@ -9,6 +9,8 @@ use super::trend::Trend;
 
 /// The room above the margin must last this many seconds. Halving a quota ten times takes that long.
 const APPROACH: f64 = 40.0;
+/// Unless the disk is nearly full, the brake waits until this many seconds are left.
+const LAST_MINUTE: f64 = 60.0;
 /// Within the margin, the brake waits until this many seconds are left: Kafka checks its retention twice meanwhile.
 const LAST_CALL: f64 = 900.0;
 /// It does not wait that long if a forecast shows that the retention does not keep up.
@@ -128,6 +130,9 @@ impl Disk {
         if self.bytes.is_usual() && self.sample.free > self.last_room() / 2 {
             return free / REACTION;
         }
+        if self.bytes.keeps_up() && !self.is_in_margin() {
+            return free / (REACTION * 1.5);
+        }
         ((free - self.margin(rate)) / APPROACH).max(free / HOLD)
     }
 
@@ -135,7 +140,8 @@ impl Disk {
     pub(super) fn is_endangered_by(&self, rate: f64) -> bool {
         let is_last_call = self.sample.free < self.last_room() || rate * LAST_CALL > self.sample.free as f64;
         let keeps_sinking = self.bytes.time_left().is_some_and(|left| left < SINKING);
-        rate > self.bearable(rate) && (is_last_call || keeps_sinking)
+        let is_close = self.is_in_margin() || self.is_nearly_full() || rate * LAST_MINUTE > self.sample.free as f64;
+        rate > self.bearable(rate) && is_close && (is_last_call || keeps_sinking)
     }
 
     /// Whether it fills so fast that a decision may be needed soon.
