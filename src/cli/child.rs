@@ -22,7 +22,7 @@ use crate::machine::processes::set_own_name;
 use crate::recover::min_insync;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
-use crate::space::{brake, rescue};
+use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::inquire_directly;
 use crate::upgrade::work::{execute, recall};
 
@@ -94,7 +94,8 @@ async fn answer(config: &Config, request: Request) -> Reply {
             doc.map(|doc| Reply::Change(Box::new(doc))).map_err(|error| error.to_string())
         }
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
-        Request::RescueBrake => rescue::set_brake(config).await.map(|()| Reply::RescueBraked),
+        Request::RescueBrake => rescue::set_brake(config).await.map(|()| Reply::BrakeChanged),
+        Request::EndThrottle => catch_up::end(config).await.map(|()| Reply::BrakeChanged),
     };
     store.close().await;
     reply.unwrap_or_else(Reply::Failed)

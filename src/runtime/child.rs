@@ -28,7 +28,7 @@ use crate::jvm::started::save_brokers;
 use crate::machine::{background, programs};
 use crate::model::{Denial, FailoverOutcome, NodeName, Release, SafetyOutcome, WorkTask};
 use crate::recover::min_insync;
-use crate::space::{brake, rescue};
+use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
 
@@ -75,6 +75,8 @@ pub enum Request {
     Recovery(Inquiry),
     /// Set the brake through the quorum, before a rescued broker starts.
     RescueBrake,
+    /// Remove the throttle of a rescue, if there is one.
+    EndThrottle,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -97,7 +99,6 @@ pub enum Reply {
     Broker(Answer),
     Recovery(Report),
     Failed(String),
-    RescueBraked,
 }
 
 /// The input of the child.
@@ -127,6 +128,7 @@ impl Request {
             Request::ReadCluster => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
             Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
+            Request::EndThrottle => catch_up::LIMIT,
             Request::RescueBrake => rescue::BRAKE_LIMIT,
         }
     }
@@ -220,6 +222,13 @@ impl Child {
         }
     }
 
+    pub(super) fn end_throttle(&self) -> Result<(), String> {
+        match self.ask(Request::EndThrottle) {
+            Reply::BrakeChanged => Ok(()),
+            other => Err(other.failure()),
+        }
+    }
+
     pub(super) fn read_cluster(&self) -> Result<String, String> {
         match self.ask(Request::ReadCluster) {
             Reply::Cluster(json) => Ok(json),
@@ -276,7 +285,7 @@ pub(super) fn inquire_in_child(config: &Config, inquiry: Inquiry) -> Result<Repo
 /// Lets a child set the brake through the quorum of `config`.
 pub(super) fn brake_in_child(config: &Config) -> Result<(), String> {
     match Child::of(config).ask(Request::RescueBrake) {
-        Reply::RescueBraked => Ok(()),
+        Reply::BrakeChanged => Ok(()),
         other => Err(other.failure()),
     }
 }

@@ -204,6 +204,10 @@ impl Site for Machine {
         result
     }
 
+    fn end_throttle(&mut self) -> Result<(), String> {
+        self.child.end_throttle().inspect_err(|error| tracing::debug!(%error, "cannot look for a rescue's throttle"))
+    }
+
     fn publish(&mut self, mut findings: Findings) {
         findings.shortages.extend(self.full_heaps.iter().cloned());
         let mut known = lock(&self.shared.findings);

@@ -1,6 +1,7 @@
 //! Disks that fill: their `sample`, the `brake` for producers, the `reserve`, and the `rescue` of a full node.
 
 pub(crate) mod brake;
+pub(crate) mod catch_up;
 pub(crate) mod quota_store;
 pub(crate) mod rescue;
 pub(crate) mod reserve;

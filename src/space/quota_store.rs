@@ -152,7 +152,11 @@ async fn write_znodes(config: &Config, changes: &[QuotaChange], deadline: Deadli
 }
 
 /// Runs `steps` in a session of their own. They receive whether new znodes get ACLs.
-async fn ask<T, F>(config: &Config, deadline: Deadline, steps: impl Fn(Client, bool) -> F) -> Result<T, String>
+pub(super) async fn ask<T, F>(
+    config: &Config,
+    deadline: Deadline,
+    steps: impl Fn(Client, bool) -> F,
+) -> Result<T, String>
 where
     F: Future<Output = Result<T, ZooKeeperError>>,
 {

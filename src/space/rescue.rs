@@ -12,8 +12,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use kafka_node_core::space::rescue::{HALVING, Memory, needs_brake, next_rate};
-pub(crate) use kafka_node_core::space::rescue::{Others, is_full};
+pub(crate) use kafka_node_core::space::rescue::is_full;
+use kafka_node_core::space::rescue::{HALVING, Memory, Others, needs_brake, next_rate};
 use tokio::time::sleep;
 
 use crate::checks::{Finding, Guard, data_log_dir};
@@ -31,7 +31,7 @@ use crate::model::{Moment, Role, WaitReason};
 use super::quota_store::{self, Via};
 use super::quotas::{Brake, Rate, steps};
 use super::reserve::{self, Found, Room};
-use super::sample;
+use super::{catch_up, sample};
 
 /// For reading and writing the quotas.
 pub(crate) const BRAKE_LIMIT: Duration = Duration::from_secs(20);
@@ -130,14 +130,14 @@ pub(crate) fn disks(config: &Config, skipped: &[PathBuf]) -> (Vec<Disk>, Vec<Str
     (devices.into_values().map(disk).collect(), unread)
 }
 
-/// Takes the next step to the brake that this node's broker needs for its start. The error says why it must still wait.
-/// Only for a child.
+/// Takes the next step to the brake and the throttle that this node's broker needs for its start. The error says why it
+/// must still wait. Only for a child.
 pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
     let deadline = Deadline::after(BRAKE_LIMIT);
     let mut quotas = quota_store::read(config, Via::Quorum, deadline).await?;
     let before = Brake::of(&quotas);
     let others = others(config).await;
-    let Some(rate) = next_rate(before, others) else { return Ok(()) };
+    let Some(rate) = next_rate(before, others) else { return catch_up::begin(config, deadline).await };
     if others == Others::Serve && before.rate().is_some_and(|before| before > rate) {
         sleep(HALVING).await;
         quotas = quota_store::read(config, Via::Quorum, deadline).await?;
@@ -149,13 +149,13 @@ pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
         quota_store::write(config, Via::Quorum, &steps, deadline).await?;
     }
     if is_due && rate <= Rate::CRAWL {
-        return Ok(());
+        return catch_up::begin(config, deadline).await;
     }
     Err("another broker may still serve producers, so the quota falls in steps, for about a minute".to_owned())
 }
 
 /// Each broker is asked itself: after a lost quorum, the metadata still lists the dead ones.
-pub(crate) async fn others(config: &Config) -> Others {
+async fn others(config: &Config) -> Others {
     let deadline = Deadline::after(OTHERS_LIMIT);
     let me = config.this_node().broker;
     let others = config.nodes_with(Role::Kafka).filter(|node| node.broker != me);

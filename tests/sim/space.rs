@@ -141,11 +141,13 @@ fn the_switch_lifts_the_brake_and_then_the_brokers_die() {
 #[test]
 fn a_rescue_holds_in_spite_of_the_switch_until_there_is_room() {
     let mut world = rescued();
+    world.nodes[0].is_throttled = true;
     // Kafka's retention takes six minutes by default.
     world.run(420);
-    assert!(world.dead() == 0 && world.is_braked(), "{world}");
+    assert!(world.nodes[0].is_throttled && world.dead() == 0 && world.is_braked(), "{world}");
     world.nodes.iter_mut().for_each(|node| node.reserve = Reserve::Kept(48 * MIB));
     world.run_with(150, short_retention);
+    assert!(!world.nodes[0].is_throttled);
     assert_eq!(world.quotas, Quotas::new(), "{world}");
 }
 

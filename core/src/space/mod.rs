@@ -1,5 +1,6 @@
 //! Decides about disks that fill. Start at `watch`.
 
+pub mod catch_up;
 mod demand;
 pub mod disk;
 mod growth;

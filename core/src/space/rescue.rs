@@ -56,7 +56,7 @@ impl Others {
 /// The quota to set now; `None` if the start needs none. The broker may start at [`Rate::CRAWL`].
 pub fn next_rate(brake: Brake, others: Others) -> Option<Rate> {
     match (brake.rate(), others) {
-        // No producer waits, and no quota slows a replica that catches up.
+        // No producer waits.
         (_, Others::Suffice) => None,
         (Some(rate), Others::AreDown | Others::Serve) if rate <= Rate::CRAWL => Some(rate),
         (_, Others::AreDown) => Some(Rate::CRAWL),

@@ -19,7 +19,7 @@ pub(super) fn of_disk(disk: &Disk, braked_for: Option<&str>, is_broker_ready: bo
     let left = disk.bytes.time_left();
     if disk.is_nearly_full() || left.is_some() || (braked_for.is_some() && disk.may_be_held()) {
         let code = if disk.is_nearly_full() { Shortage::DISK_FULL } else { Shortage::DISK_FILLS };
-        let end = left.filter(|left| !left.is_zero()).map(|left| format!(", and is full in about {}", about(left)));
+        let end = left.filter(|left| left.as_secs() > 0).map(|left| format!(", and is full in about {}", about(left)));
         let (cause, remedy) = cause(disk);
         let room = format!("{} of {} free", size(disk.sample.free), size(disk.sample.size));
         let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.lives_on_reserve();
@@ -35,7 +35,7 @@ pub(super) fn of_disk(disk: &Disk, braked_for: Option<&str>, is_broker_ready: bo
         all.push(Shortage::new(Shortage::DISK_INODES, text, remedy));
     }
     if disk.is_released() {
-        let text = format!("{name} has no reserve until there is room");
+        let text = format!("{name} has no reserve, and a broker on it catches up only slowly, until there is room");
         all.push(Shortage::new(Shortage::RESERVE_RELEASED, text, MAKE_ROOM));
     }
     all

@@ -40,6 +40,8 @@ pub trait Site {
     /// Without `replicas`, it also leaves out the peers unless it finds a brake.
     fn look(&mut self, replicas: bool) -> Look;
     fn change(&mut self, change: Change) -> Result<(), String>;
+    /// Removes the throttle of `catch_up`, if there is one.
+    fn end_throttle(&mut self) -> Result<(), String>;
     /// Passes the findings to people and the other nodes.
     fn publish(&mut self, findings: Findings);
 }
@@ -95,6 +97,8 @@ pub struct Watch {
     is_new: bool,
     /// Since when the broker is not ready on a disk whose reserve is released.
     rescued_since: Option<Moment>,
+    /// When to remove a throttle, and the pause after a failure; `None` if there is none.
+    throttle_due: Option<(Moment, Duration)>,
     rooms_made: u32,
 }
 
@@ -133,6 +137,7 @@ impl Watch {
             tries_left: TRIES,
             is_new: true,
             rescued_since: None,
+            throttle_due: Some((Moment::ZERO, PATIENCE)),
             rooms_made: 0,
         }
     }
@@ -144,6 +149,7 @@ impl Watch {
         self.add(site.now(), samples);
         // The other nodes need to know of a tight disk before they decide.
         site.publish(self.findings(site.now()));
+        self.end_throttle(site);
         let interval = self.interval()?;
         if self.last_look.is_none_or(|last| site.now().since(last) >= interval) {
             let wants_sizes = self.disks.iter().any(|it| self.is_of_interest(it));
@@ -155,6 +161,17 @@ impl Watch {
             site.publish(self.findings(site.now()));
         }
         self.interval().filter(|interval| *interval == HASTY)
+    }
+
+    fn end_throttle(&mut self, site: &mut impl Site) {
+        let needs_it = |Watched { disk, .. }: &Watched| disk.is_released() && !disk.sample.is_overruled;
+        if !self.circumstances.is_broker_ready || self.disks.iter().any(needs_it) {
+            self.throttle_due = Some((Moment::ZERO, PATIENCE));
+        } else if let Some((due, pause)) = self.throttle_due
+            && due <= site.now()
+        {
+            self.throttle_due = site.end_throttle().is_err().then(|| (site.now() + pause, pause.saturating_mul(2)));
+        }
     }
 
     fn add(&mut self, now: Moment, samples: Vec<Sample>) {

@@ -137,6 +137,11 @@ impl Image {
         found
     }
 
+    /// The settings that a broker has of its own.
+    pub fn settings_of(&self, broker: BrokerId) -> Settings {
+        self.node_settings.get(&broker.0.to_string()).cloned().unwrap_or_default()
+    }
+
     /// The settings that each topic has of its own.
     pub fn into_topic_settings(self) -> BTreeMap<String, Settings> {
         self.topic_settings

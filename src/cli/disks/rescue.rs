@@ -1,25 +1,22 @@
 //! `kafka-node disks rescue`: releases the reserves of this node's full disks. It waits for no other node: the supervisor
 //! sets the brake and starts the broker as soon as there is a quorum.
 //!
-//! Effects: stdout and the terminal; the control socket; through `space::rescue` the disks and the other brokers.
+//! Effects: stdout and the terminal; the control socket; through `space::rescue` the disks.
 
 use crate::cli::Exit;
-use crate::cli::common::{block_on, confirm, fail, log_change, print, print_remark, user_and_node};
+use crate::cli::common::{confirm, fail, log_change, print, print_remark, user_and_node};
 use crate::config::Config;
 use crate::model::{MIB, Priority, ServiceState, size};
 use crate::report::ask::{self, ControlError};
 use crate::report::status::StatusReport;
-use crate::space::rescue::{Disk, Others, disks, empty_log, is_full, others, remove_empty_log};
+use crate::space::rescue::{Disk, disks, empty_log, is_full, remove_empty_log};
 use crate::space::reserve::Found;
 
 const UNCHANGED: &str = "nothing was changed";
-const CATCHES_UP: &str = "the other brokers serve without this one. It fetches what it has missed before its retention \
-                          deletes anything, and exits again if that exceeds the reserve. Then enlarge its disk, or \
-                          shorten a retention and treat the disk as a failed one (see \"A disk is full\" in the manual)";
 const NEXT: &str = "next:
   1. run kafka-node disks rescue on each other full node; kafka-node why says what a node waits for
-  2. kafka-node disks shows the largest topics: shorten a retention, or add a disk
-When there is room, kafka-node lifts the brake, and the reserve returns.";
+  2. kafka-node disks shows the largest topics: shorten a retention, or add a disk; the reserve may last only minutes
+When there is room, the brake ends, the broker catches up at full speed, and the reserve returns.";
 
 /// What this node's broker does with the full disks.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,14 +41,6 @@ pub(super) fn rescue(config: &Config, yes: bool) -> Exit {
     if disks.is_empty() {
         let help = "help: kafka-node disks shows the disks of all nodes, and their largest topics";
         return fail(Exit::No, &format!("{UNCHANGED}: no disk of this node is so full that a reserve helps\n  {help}"));
-    }
-    if disks.iter().any(|disk| disk.has_partitions(config)) {
-        block_on(async {
-            if others(config).await == Others::Suffice {
-                print_remark(Priority::Warning, CATCHES_UP);
-            }
-            Exit::Yes
-        });
     }
     if !yes && disks.iter().any(|disk| disk.reserve != Found::Released) {
         let question = "A rescue uses the reserve, and may slow all producers of the cluster until there is room. It deletes \

@@ -17,11 +17,18 @@ use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::requests::{DESCRIBE_CONFIGS, Reason};
 
 const ALTER_CONFIGS: Api = (ApiKey::IncrementalAlterConfigs, 0, 0);
-/// IncrementalAlterConfigs: what happens to a key.
-const SET: i8 = 0;
+/// The operation for a key without a value.
 const DELETE: i8 = 1;
 /// Since v2 (Kafka 4.0), the reply can contain fenced brokers.
 const DESCRIBE_CLUSTER: Api = (ApiKey::DescribeCluster, 2, 2);
+
+/// What IncrementalAlterConfigs does with a value. The last two take the items of a list.
+#[derive(Clone, Copy)]
+pub(crate) enum Operation {
+    Set = 0,
+    Append = 2,
+    Subtract = 3,
+}
 
 /// `ConfigResource.Type`, and the name.
 fn encoded(resource: &Resource) -> (i8, StrBytes) {
@@ -75,24 +82,38 @@ impl BrokerClient {
 
     /// Changes settings. A topic that does not exist is left out.
     pub async fn alter(&mut self, alterations: &[Alteration], limit: Duration) -> Result<(), KafkaError> {
-        self.send_alterations(alterations, false, limit).await
+        self.send_alterations(alterations, Operation::Set, false, limit).await
+    }
+
+    /// `None` deletes the key.
+    pub(crate) async fn alter_key(
+        &mut self,
+        resource: &Resource,
+        key: &'static str,
+        operation: Operation,
+        value: Option<String>,
+        limit: Duration,
+    ) -> Result<(), KafkaError> {
+        let alteration = Alteration { resource: resource.clone(), values: [(key, value)].into() };
+        self.send_alterations(&[alteration], operation, false, limit).await
     }
 
     /// Asks whether Kafka would accept these changes, and makes none.
     pub(crate) async fn validate(&mut self, alterations: &[Alteration], limit: Duration) -> Result<(), KafkaError> {
-        self.send_alterations(alterations, true, limit).await
+        self.send_alterations(alterations, Operation::Set, true, limit).await
     }
 
     async fn send_alterations(
         &mut self,
         alterations: &[Alteration],
+        operation: Operation,
         only_validates: bool,
         limit: Duration,
     ) -> Result<(), KafkaError> {
         let config = |(key, value): (&&'static str, &Option<String>)| {
             AlterableConfig::default()
                 .with_name(StrBytes::from_static_str(key))
-                .with_config_operation(if value.is_some() { SET } else { DELETE })
+                .with_config_operation(if value.is_some() { operation as i8 } else { DELETE })
                 .with_value(value.clone().map(StrBytes::from_string))
         };
         let resource = |alteration: &Alteration| {

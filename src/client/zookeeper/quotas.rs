@@ -74,29 +74,43 @@ pub(crate) async fn write(
     changes: &[QuotaChange],
     protects: bool,
 ) -> Result<(), ZooKeeperError> {
-    make_parents(client, NOTIFICATION, protects).await?;
-    for change in changes {
-        loop {
-            client.sync(CONFIG).await?;
-            match write_one(client, key, change, protects).await {
-                Err(ZooKeeperError::Conflict) => {}
-                result => break result?,
-            }
-        }
+    for (entity, value) in changes {
+        edit_entity(client, &entity_path(entity), key, &|_| value.map(|it| (it as i64).to_string()), protects).await?;
     }
     Ok(())
 }
 
-async fn write_one(
+/// The new value of a key, from its present one.
+type Edit<'a> = &'a dyn Fn(Option<&str>) -> Option<String>;
+
+/// Changes one key of the znode `name` below `/config`. Replication quotas are keys of brokers and topics.
+pub(crate) async fn edit_entity(
     client: &Client,
+    name: &str,
     key: &str,
-    (entity, value): &QuotaChange,
+    edit: Edit<'_>,
     protects: bool,
 ) -> Result<(), ZooKeeperError> {
-    let name = entity_path(entity);
+    make_parents(client, NOTIFICATION, protects).await?;
+    loop {
+        client.sync(CONFIG).await?;
+        match write_one(client, name, key, edit, protects).await {
+            Err(ZooKeeperError::Conflict) => {}
+            result => return result,
+        }
+    }
+}
+
+async fn write_one(
+    client: &Client,
+    name: &str,
+    key: &str,
+    edit: Edit<'_>,
+    protects: bool,
+) -> Result<(), ZooKeeperError> {
     let path = format!("{CONFIG}/{name}");
     let znode = znode::read(client, &path).await?;
-    match (changed(ConfigZnode::parse(&path, &znode.data)?, key, *value), znode.stat) {
+    match (changed(ConfigZnode::parse(&path, &znode.data)?, key, edit), znode.stat) {
         // An earlier try may have failed before its notification.
         (None, _) => {}
         (Some(data), Some(stat)) => drop(client.set_data(&path, data.as_bytes(), Some(stat.version)).await?),
@@ -114,8 +128,8 @@ async fn create(client: &Client, path: &str, data: &[u8], mode: CreateMode, prot
 }
 
 /// The new content; `None` if the znode has this value.
-fn changed(ConfigZnode { mut config, .. }: ConfigZnode, key: &str, value: Option<f64>) -> Option<String> {
-    let value = value.map(|value| (value as i64).to_string());
+fn changed(ConfigZnode { mut config, .. }: ConfigZnode, key: &str, edit: Edit<'_>) -> Option<String> {
+    let value = edit(config.get(key).map(String::as_str));
     let former = match &value {
         Some(value) => config.insert(key.to_owned(), value.clone()),
         None => config.remove(key),
@@ -200,10 +214,10 @@ mod tests {
     fn a_change_keeps_the_other_keys() {
         let parse = |text: &str| ConfigZnode::parse("", text.as_bytes()).expect("a znode");
         let login = r#"{"version":1,"config":{"SCRAM-SHA-256":"salt=YQ=="}}"#;
-        assert_eq!(changed(parse(login), "rate", None), None);
-        let set = changed(parse(login), "rate", Some(i64::MAX as f64)).expect("a change");
+        assert_eq!(changed(parse(login), "rate", &|_| None), None);
+        let set = changed(parse(login), "rate", &|_| Some(i64::MAX.to_string())).expect("a change");
         assert_eq!(parse(&set).config["rate"], i64::MAX.to_string());
-        let removed = changed(parse(&set), "rate", None).expect("a change");
+        let removed = changed(parse(&set), "rate", &|_| None).expect("a change");
         assert_eq!(parse(&removed).config, parse(login).config);
     }
 }

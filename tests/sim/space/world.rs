@@ -24,6 +24,7 @@ pub struct Node {
     pub other_files: u64,
     pub reserve: Reserve,
     pub is_overruled: bool,
+    pub is_throttled: bool,
     pub is_dead: bool,
     pub is_behind: bool,
     pub findings: Findings,
@@ -244,6 +245,14 @@ impl Site for At<'_> {
         }
         self.world.nodes[self.n].writes = writes;
         if succeeds { Ok(()) } else { Err("no reply".to_owned()) }
+    }
+
+    fn end_throttle(&mut self) -> Result<(), String> {
+        if !self.succeeds() {
+            return Err("no reply".to_owned());
+        }
+        self.world.nodes[self.n].is_throttled = false;
+        Ok(())
     }
 
     fn publish(&mut self, findings: Findings) {

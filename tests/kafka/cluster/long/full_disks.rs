@@ -113,6 +113,8 @@ fn room_ends_the_brake(story: &Story, quotas: &str) {
         story.until(&format!("{producer} writes at speed"), || story.flood.figures()[producer]["at_speed"] == true);
     }
     story.until_all("the reserves exist", has_reserve);
+    story.until_all("all replicas are in sync", |status| status["figures"]["partitions"]["under_replicated"] == 0);
+    story.until("no throttle is left", || story.flood.ask("throttles").is_empty());
     story.until_all("the brake is off", |status| ready(status) && brake(status).is_none());
     story.until(&format!("the quotas are {quotas}"), || story.flood.ask("quotas") == quotas);
     story.until_consumed();
@@ -121,8 +123,11 @@ fn room_ends_the_brake(story: &Story, quotas: &str) {
 fn a_full_cluster_is_rescued(story: &mut Story) {
     story.run(1, "watchdog off --cluster --because test", "");
     story.flood.ask("set retention.bytes -1");
-    story.until_why(2, &["brake-unused"]);
+    // This node exits first, and misses more than its reserve holds.
+    let file = fs::File::create(story.disks.path(3).join("more")).expect("a file");
+    posix_fallocate(file, 0, 70_000_000).expect("ballast");
     story.brokers = None;
+    story.until_why(2, &["brake-unused"]);
     // The last broker may keep running, because it accepts no records alone.
     let mut down = Vec::new();
     story.until("at least two brokers are down", || {

@@ -79,6 +79,14 @@ public class Flood {
                     var quota = new ClientQuotaAlteration.Op(words[3], Double.valueOf(words[4]));
                     admin.alterClientQuotas(List.of(new ClientQuotaAlteration(entity, List.of(quota)))).all().get();
                     return "done";
+                case "throttles":
+                    var owners = List.of(new ConfigResource(ConfigResource.Type.TOPIC, TOPIC),
+                        new ConfigResource(ConfigResource.Type.BROKER, "3"));
+                    var throttles = new TreeSet<String>();
+                    admin.describeConfigs(owners).all().get().values().forEach(config -> config.entries().stream()
+                        .filter(it -> it.name().contains(".throttled.") && !it.isDefault() && !"".equals(it.value()))
+                        .forEach(it -> throttles.add(it.name())));
+                    return String.join("; ", throttles);
                 case "quotas":
                     var all = new TreeSet<String>();
                     admin.describeClientQuotas(ClientQuotaFilter.all()).entities().get().forEach((owner, values) ->
