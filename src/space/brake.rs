@@ -12,28 +12,32 @@ use kafka_node_core::space::look::{Look, QuotasSeen, Replica};
 use kafka_node_core::space::quotas::Brake;
 use kafka_node_core::space::watch::Change;
 
-use crate::client::kafka::bootstrap::connect_to_any;
 use crate::cluster::store::Store;
 use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrakeFacts, BrokerId};
 
-use super::quota_store::{self, Via};
+use super::quota_store::{self, Via, own_broker};
 
-/// The time for a look or a change. The saved quotas stay for longer after the brake is lifted.
-pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+/// A connection gets a quarter of the time that is left, and takes seconds on an overloaded broker.
+pub(crate) const LIMIT: Duration = Duration::from_secs(36);
+/// The saved quotas stay for longer after the brake is lifted.
+const CHANGE_LIMIT: Duration = Duration::from_secs(19);
 /// The store may wait for a broker that is dying, and the brake must not.
-const PEERS_LIMIT: Duration = Duration::from_secs(4);
+const PEERS_LIMIT: Duration = Duration::from_secs(8);
 
 pub(crate) async fn look(config: &Config, store: &Store, with_replicas: bool) -> Look {
     let deadline = Deadline::after(LIMIT);
-    let quotas = quota_store::read(config, Via::Broker, Deadline::after(LIMIT / 2)).await.map(|it| QuotasSeen::of(&it));
+    let quotas = async {
+        quota_store::read(config, Via::Broker, Deadline::after(LIMIT / 2)).await.map(|it| QuotasSeen::of(&it))
+    };
     if !with_replicas {
+        let quotas = quotas.await;
         let is_braked = quotas.as_ref().is_ok_and(|it| it.brake != Brake::Off);
         return Look { quotas, peers: if is_braked { peers(config, store).await } else { None }, replicas: None };
     }
-    let peers = peers(config, store).await;
+    let (quotas, peers) = tokio::join!(quotas, peers(config, store));
     // Without ZooKeeper's quorum, each question about settings would block one of the broker's few threads.
     let may_ask = !config.uses_zookeeper() || peers.is_some() || quotas.is_ok();
     // The sizes come last, because they count as measured when the reply arrives.
@@ -41,7 +45,7 @@ pub(crate) async fn look(config: &Config, store: &Store, with_replicas: bool) ->
 }
 
 pub(crate) async fn change(config: &Config, change: Change) -> Result<(), String> {
-    let deadline = Deadline::after(LIMIT);
+    let deadline = Deadline::after(CHANGE_LIMIT);
     let quotas = quota_store::read(config, Via::Broker, deadline).await?;
     let steps = change.steps(&quotas, UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
     quota_store::write(config, Via::Broker, &steps, deadline).await
@@ -64,7 +68,7 @@ async fn peers(config: &Config, store: &Store) -> Option<BTreeMap<BrokerId, Brak
 }
 
 async fn replicas(config: &Config, deadline: Deadline) -> Option<Vec<Replica>> {
-    let mut broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await.ok()?;
+    let mut broker = own_broker(config, deadline).await.ok()?;
     let directories = broker.log_dirs(deadline.left()).await.ok()?;
     let names = BTreeSet::from_iter(directories.iter().flat_map(|it| &it.logs).map(|log| log.partition.0.clone()));
     let names = Vec::from_iter(names);

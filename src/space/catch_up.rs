@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use kafka_node_core::space::catch_up::{self, Edit, Values, key};
 
-use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::settings::Operation;
 use crate::client::zookeeper::config_znode::ConfigZnode;
@@ -23,7 +22,7 @@ use crate::model::settings::{Resource, Settings};
 use crate::start_guard::copies::partition_of;
 use crate::start_guard::metadata;
 
-use super::quota_store::ask;
+use super::quota_store::{ask, own_broker};
 use super::reserve;
 
 /// For [`end`]. What is left after this time is done by the next call.
@@ -55,7 +54,7 @@ async fn has_rate(config: &Config, deadline: Deadline) -> Result<bool, String> {
     if config.uses_zookeeper() {
         return Ok(read_znodes(config, false, deadline).await?.iter().any(|(_, it)| it.contains_key(rate)));
     }
-    let mut broker = connect_to_any(config, deadline, |node| node.name == config.this_node().name).await?;
+    let mut broker = own_broker(config, deadline).await?;
     let levels = broker.settings(&[me], &[rate], deadline.left()).await.map_err(|error| error.to_string())?;
     Ok(levels.iter().any(|it| it.broker.contains_key(rate)))
 }

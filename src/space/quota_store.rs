@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 use zookeeper_client::{Client, Error};
 
-use crate::client::kafka::bootstrap::{connect, connect_to_any, connect_to_freshest};
+use crate::client::kafka::bootstrap::connect_to_any;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::kafka::requests::Reason;
@@ -31,6 +31,7 @@ const OPTIONAL_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Via {
+    /// This node's, which is ready.
     Broker,
     /// No broker runs.
     Quorum,
@@ -93,20 +94,21 @@ async fn read_znodes(config: &Config, deadline: Deadline) -> Result<Vec<(QuotaEn
 }
 
 async fn describe(config: &Config, deadline: Deadline) -> Result<Vec<(QuotaEntity, f64)>, String> {
-    let mut broker = connect(config, deadline).await?;
+    let mut broker = own_broker(config, deadline).await?;
     let found = broker.quotas(KEY, deadline.left()).await;
     found.map_err(|error| explain(&error, &broker, "DescribeConfigs"))
+}
+
+/// A runaway producer makes each handshake slow, so no controller is asked for a current broker. One whose metadata is
+/// old is fenced, and no longer ready.
+pub(super) async fn own_broker(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
+    connect_to_any(config, deadline, |node| node.name == config.this_node().name).await
 }
 
 /// The broker or controller that takes the changes; `None` if ZooKeeper does.
 async fn server(config: &Config, via: Via, deadline: Deadline) -> Result<Option<BrokerClient>, String> {
     let server = match (&config.kind, via) {
-        (ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_), Via::Broker) => {
-            connect_to_any(config, deadline, |_| true).await?
-        }
-        (ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. }, Via::Broker) => {
-            connect_to_freshest(config, deadline).await?
-        }
+        (_, Via::Broker) => own_broker(config, deadline).await?,
         (ClusterKind::ZooKeeper, Via::Quorum) => return Ok(None),
         (ClusterKind::ZooKeeperInMigration(_), Via::Quorum) if !controllers_decide(config, deadline).await? => {
             return Ok(None);

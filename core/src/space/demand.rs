@@ -145,7 +145,10 @@ impl Demand {
             return Some(Rate::up_to(quota.bytes() / 4).max(Rate::CRAWL));
         }
         let is_too_high = written > bearable * 1.25 || quota.bytes() as f64 > bearable * 2.0;
-        is_too_high.then_some(if age >= STEP { half } else { quota })
+        // On an overloaded cluster a look takes several steps' time.
+        let is_late = age >= STEP * 2 && written > bearable * 2.0;
+        let next = if is_late { Rate::up_to(quota.bytes() / 4).max(Rate::CRAWL) } else { half };
+        is_too_high.then_some(if age >= STEP { next } else { quota })
     }
 
     fn higher(&self, now: Moment, disk: &Disk, quota: Rate) -> Rate {

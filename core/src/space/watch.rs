@@ -157,6 +157,12 @@ impl Watch {
             self.lacks_sizes = wants_sizes && look.replicas.is_none();
             if let Some(change) = self.decide(site.now(), &look) {
                 self.failure = site.change(change).err();
+                // The next step counts from now, however long the next look takes.
+                if self.failure.is_none() && change.from.rate().is_some() && change.to.rate().is_some() {
+                    self.quotas.brake = change.to;
+                    self.quotas_since = site.now();
+                    self.too_low_since = None;
+                }
             }
             site.publish(self.findings(site.now()));
         }
