@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+pub(crate) use kafka_node_core::space::catch_up::is_own;
 use kafka_node_core::space::catch_up::{self, Edit, Values, key};
 
 use crate::client::kafka::quorum::{self, Controller};

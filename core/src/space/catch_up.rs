@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::membership::moves::Key;
 use crate::model::settings::Resource;
 use crate::model::{BrokerId, PartitionId};
 
@@ -33,8 +32,8 @@ pub enum Edit {
 
 pub fn key(resource: &Resource) -> &'static str {
     match resource {
-        Resource::Topic(_) => Key::Followers.name(),
-        Resource::Broker(_) | Resource::Cluster => Key::FollowerRate.name(),
+        Resource::Topic(_) => "follower.replication.throttled.replicas",
+        Resource::Broker(_) | Resource::Cluster => "follower.replication.throttled.rate",
     }
 }
 
@@ -87,7 +86,8 @@ impl Edit {
     }
 }
 
-fn is_own(rate: &str) -> bool {
+/// Whether a rescue has set this rate.
+pub fn is_own(rate: &str) -> bool {
     rate.parse::<u64>().is_ok_and(|rate| rate > LOWEST && (rate - SIGN).is_power_of_two())
 }
 

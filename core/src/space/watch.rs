@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Shortage};
+use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Reserve, Shortage};
 
 use super::demand::{CALM, Demand};
 use super::disk::{Disk, Sample};
@@ -170,7 +170,8 @@ impl Watch {
     }
 
     fn end_throttle(&mut self, site: &mut impl Site) {
-        let needs_it = |Watched { disk, .. }: &Watched| disk.is_released() && !disk.sample.is_overruled;
+        // It must end before the brake does: replicas in sync use up the rate, and the others would never fetch.
+        let needs_it = |Watched { disk, .. }: &Watched| matches!(disk.sample.reserve, Reserve::Released(bytes) if disk.sample.free / 2 < bytes);
         if !self.circumstances.is_broker_ready || self.disks.iter().any(needs_it) {
             self.throttle_due = Some((Moment::ZERO, PATIENCE));
         } else if let Some((due, pause)) = self.throttle_due

@@ -18,6 +18,7 @@ use crate::machine::deadline::Deadline;
 use crate::membership::moves::lag::{Lag, Reassignment, Throttle, is_listed};
 use crate::membership::moves::{Cause, Key};
 use crate::model::{BrokerId, PartitionId, Role};
+use crate::space::catch_up::is_own;
 
 use super::{Cluster, and_more};
 
@@ -238,6 +239,10 @@ fn finding(cluster: &Cluster<'_>, cause: &Cause, lag: &Lag, count: usize) -> Fin
             "start {name}; if it is lost, run {} --cancel --reassignment-json-file FILE",
             cluster.tool("kafka-reassign-partitions.sh")
         ),
+        Cause::Throttled(it) if it.bytes_per_second.is_some_and(|rate| is_own(&rate.to_string())) => {
+            "kafka-node disks rescue has set that throttle, and it ends when there is room: see kafka-node disks"
+                .to_owned()
+        }
         Cause::Throttled(_) if lag.reassignment.is_some() => {
             "if the reassignment takes too long, raise the rate: kafka-reassign-partitions.sh --execute --additional \
              --throttle BYTES"
