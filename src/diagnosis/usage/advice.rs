@@ -69,10 +69,10 @@ pub(super) fn choose<'a>(disks: impl IntoIterator<Item = &'a Disk>, topics: &[To
 fn shorter(topic: &TopicUse) -> Limit {
     // -1 is no limit.
     let current = |key| topic.number(key).and_then(|it| u64::try_from(it).ok()).unwrap_or(u64::MAX);
-    // The oldest segment goes only if the others have at least the limit.
+    // The oldest segment goes only if the others have at least the limit, also in a somewhat smaller partition.
     let others = topic.largest_replica.saturating_sub(current(SEGMENT_BYTES));
     if others >= current(SEGMENT_BYTES) / 10 {
-        return Limit::Bytes(others.min(topic.largest_replica.min(current(RETENTION_BYTES)) / 2));
+        return Limit::Bytes((others / 4 * 3).min(topic.largest_replica.min(current(RETENTION_BYTES)) / 2));
     }
     Limit::Age {
         retention_ms: SHORT_RETENTION_MS.min(current(RETENTION_MS) / 2),

@@ -62,7 +62,7 @@ fn the_advice_frees_whole_segments_and_raises_no_limit() {
     let age = |retention_ms| shorten(Limit::Age { retention_ms, segment_ms: 60_000 });
     assert_eq!(choose([], &[topic("t", 1000, &[])]), shorten(Limit::Bytes(500)));
     assert_eq!(choose([], &[topic("t", 1000, &[(RETENTION_BYTES, "400")])]), shorten(Limit::Bytes(200)));
-    assert_eq!(choose([], &[topic("t", 150, &[])]), shorten(Limit::Bytes(50)));
+    assert_eq!(choose([], &[topic("t", 150, &[])]), shorten(Limit::Bytes(36)));
     assert_eq!(choose([], &[topic("t", 99, &[(RETENTION_MS, "8000")])]), age(4000));
     let runaway = TopicUse { growth: Some(10), ..topic("t", 50, &[]) };
     assert_eq!(choose([], &[topic("large", 1000, &[]), runaway]), age(300_000));
