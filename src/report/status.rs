@@ -406,7 +406,7 @@ mod tests {
             r#""text":"zookeeper lost its quorum and waits for the election of a leader; kafka-node does not restart it"}],"#,
             r#""history":[{"at":"2026-01-01T00:00:08.000Z","kind":"kill","text":"SIGKILL"}],"#,
             r#""figures":{"at":"","processes":[],"disks":[],"partitions":null,"peers":[],"log":{"said":0,"folded":0,"dropped":0},"#,
-            r#""happened":[],"answers":[],"gate":null,"troubles":[]},"troubles":[],"#,
+            r#""happened":[],"answers":[],"gate":null,"troubles":[],"space":[],"brake":null},"troubles":[],"#,
             r#""watchdog":{"off":null,"switches":[],"exhausted":[],"unsaved":null}}"#,
         );
         assert_eq!(serde_json::to_string(&report).expect("json"), expected);

@@ -1,6 +1,6 @@
 //! Samples the heaps of the running JVMs; core's `report::heap` judges them.
 //!
-//! Effects: reads the counter files of the JVMs.
+//! Effects: through `jvm::hsperf`, reads the JVMs' counters.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! `kafka-node disks`: prints the disks of all nodes and the topics that fill them, as `diagnosis::usage` has read them.
 //!
-//! Effects: queries the cluster and reads this node's directories; stdout and stderr.
+//! Effects: through `diagnosis::usage`, reads the cluster and the disks; stdout.
 
 mod rescue;
 

@@ -1,7 +1,7 @@
 //! `kafka-node disks rescue`: releases the reserves of this node's full disks. It waits for no other node: the supervisor
 //! sets the brake and starts the broker as soon as there is a quorum.
 //!
-//! Effects: stdout and the terminal; the control socket; through `space::rescue` the disks.
+//! Effects: through `space::rescue`, changes the disks; stdout and the terminal; the control socket.
 
 use crate::cli::Exit;
 use crate::cli::common::{confirm, fail, log_change, print, print_remark, user_and_node};

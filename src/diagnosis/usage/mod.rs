@@ -1,7 +1,7 @@
 //! What fills the disks of the cluster, for `kafka-node disks`. This file asks the sources, `nodes` and `topics` join
 //! their replies, and `advice` chooses a shorter retention. Each source has its own time limit, and may fail.
 //!
-//! Effects: queries the brokers, the store and this node's supervisor; sleeps; reads disks through `directories`.
+//! Effects: through `client`, `cluster::store` and `directories`, asks the cluster and reads the disks.
 
 pub(crate) mod advice;
 mod directories;
