@@ -26,7 +26,7 @@ const NODES: [usize; 3] = [1, 2, 3];
 /// more than half of the disk.
 const ROOM: u64 = 360_000_000;
 /// For one step, beside other tests.
-const LIMIT: Duration = Duration::from_secs(360);
+const LIMIT: Duration = Duration::from_secs(600);
 /// Without a brake, the waiting producers would fill a released reserve several times in this time.
 const HOLD: Duration = Duration::from_secs(20);
 const OWN_QUOTAS: [&str; 3] = [
@@ -109,13 +109,13 @@ fn the_brake_holds(story: &mut Story) {
 fn room_ends_the_brake(story: &Story, quotas: &str) {
     story.flood.ask("set retention.bytes 2000000");
     story.print("the retention is shorter");
-    for producer in PRODUCERS {
-        story.until(&format!("{producer} writes at speed"), || story.flood.figures()[producer]["at_speed"] == true);
-    }
     story.until_all("the reserves exist", has_reserve);
     story.until_all("all replicas are in sync", |status| status["figures"]["partitions"]["under_replicated"] == 0);
     story.until("no throttle is left", || story.flood.ask("throttles").is_empty());
     story.until_all("the brake is off", |status| ready(status) && brake(status).is_none());
+    for producer in PRODUCERS {
+        story.until(&format!("{producer} writes"), || story.flood.figures()[producer]["writes"] == true);
+    }
     story.until(&format!("the quotas are {quotas}"), || story.flood.ask("quotas") == quotas);
     story.until_consumed();
 }

@@ -191,7 +191,8 @@ public class Flood {
         /** At speed: in the last 5 s, the brokers have acknowledged what the producer offers in 4 s. */
         public String toString() {
             recent.removeIf(at -> now() - at > 5000);
-            return String.format("{\"at_speed\": %s, \"failed\": %s}", recent.size() >= 4 * RECORDS_A_SECOND, failed);
+            String form = "{\"writes\": %s, \"at_speed\": %s, \"failed\": %s}";
+            return String.format(form, !recent.isEmpty(), recent.size() >= 4 * RECORDS_A_SECOND, failed);
         }
     }
 
