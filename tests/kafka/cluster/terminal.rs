@@ -24,7 +24,11 @@ fn a_cluster_is_awaited_and_watched_and_its_reboot_needs_a_confirmation() {
     let output = wait.wait_with_output().expect("it exits");
     let table = String::from_utf8_lossy(&output.stdout);
     println!("{}\n{table}", remarks.join("\n"));
-    assert!(output.status.success() && table.contains("  healthy  2.6.0\n"), "{}", bed.story(1));
+    assert!(
+        output.status.success() && table.contains("  healthy  2.6.0  ") && table.contains(" %\n"),
+        "{}",
+        bed.story(1)
+    );
 
     // The other tests read the control socket in place of this command.
     let printed: Value = serde_json::from_str(&say(&bed, 1, &["status", "--json"]).1).expect("JSON");

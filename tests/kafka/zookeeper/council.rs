@@ -79,8 +79,8 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
     }
     assert_eq!(room.stat(PRESENCE).await, Some(first));
     assert_eq!((proxy.passed(SET_DATA), proxy.passed(MULTI)), writes);
-    // A read consists of nine requests. One of the replies may belong to a ping.
-    assert!((27..=28).contains(&(proxy.answered() - answers)), "{} answers", proxy.answered() - answers);
+    // A read consists of ten requests. One of the replies may belong to a ping.
+    assert!((30..=31).contains(&(proxy.answered() - answers)), "{} answers", proxy.answered() - answers);
     exchange(&session, &identity(1), &unwell()).await;
     let changed = room.stat(PRESENCE).await.expect("a presence");
     assert_eq!((changed.czxid, changed.version), (first.czxid, 1));
