@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use crate::jvm::hsperf;
 use crate::machine::background::spawn_blocking;
 use crate::machine::process_counters::Stat;
-use crate::model::{ChangeSeen, DiskUse, Partitions, SafetyMessage, UpgradeSeen};
+use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, UpgradeSeen};
 
 /// How long an answer waits for the measurement.
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);
@@ -64,6 +64,9 @@ pub struct Figures {
     pub space: Vec<DiskUse>,
     /// The quota of the brake for producers, in bytes a second; null while it is off.
     pub brake: Option<u64>,
+    /// How busy and how slow the node is; absent before the first sample.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceUse>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{
-    BrakeFacts, ChangeSeen, DiskUse, NodeName, PortClients, Role, SafetyMessage, SessionId, Shortage, UpgradeSeen,
-    WatchdogOff,
+    BrakeFacts, ChangeSeen, DiskUse, NodeName, PortClients, ResourceUse, Role, SafetyMessage, SessionId, Shortage,
+    UpgradeSeen, WatchdogOff,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -58,7 +58,8 @@ pub struct Presence {
     pub facts: Option<Box<NodeFacts>>,
 }
 
-/// What a node publishes for people, and for the commands that they run. Supervisors decide only by `brake`.
+/// What a node publishes for people, and for the commands that they run. Supervisors decide only by `brake`,
+/// `resources` and the codes of `shortages`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -94,6 +95,9 @@ pub struct NodeFacts {
     /// `None` at rest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub brake: Option<BrakeFacts>,
+    /// `None` before kafka-node 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resources: Option<ResourceUse>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_at: Option<i64>,

@@ -41,6 +41,7 @@ mod partition;
 mod port_clients;
 mod reason;
 pub mod released_texts;
+mod resources;
 pub mod settings;
 mod shortage;
 mod size;
@@ -74,6 +75,7 @@ pub use outcome::{
 pub use partition::{PartitionId, PartitionSeen};
 pub use port_clients::{Accepted, PortClient, PortClients};
 pub use reason::{Drain, WaitReason};
+pub use resources::{ResourceUse, SlowDisk};
 pub use shortage::{BrakeFacts, DiskUse, Reserve, Shortage};
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};

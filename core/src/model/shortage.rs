@@ -22,6 +22,18 @@ impl Shortage {
     /// The brake is needed, but is switched off or cannot be set.
     pub const BRAKE_UNUSED: &str = "brake-unused";
     pub const HEAP_FULL: &str = "heap-full";
+    pub const DISK_SLOW: &str = "disk-slow";
+    pub const CPU_STARVED: &str = "cpu-starved";
+    pub const SWAPPING: &str = "swapping";
+    pub const LONG_COLLECTIONS: &str = "long-collections";
+    pub const PACKET_LOSS: &str = "packet-loss";
+    /// What slows clients now. The other codes are about what will run out.
+    pub const SLOWDOWNS: [&str; 5] =
+        [Self::DISK_SLOW, Self::CPU_STARVED, Self::SWAPPING, Self::LONG_COLLECTIONS, Self::PACKET_LOSS];
+
+    pub fn is_slowdown(&self) -> bool {
+        Self::SLOWDOWNS.contains(&self.code.as_str())
+    }
 
     pub fn new(code: &str, text: impl Into<String>, remedy: impl Into<String>) -> Shortage {
         Shortage { code: code.to_owned(), text: text.into(), remedy: remedy.into() }

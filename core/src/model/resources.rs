@@ -1,0 +1,38 @@
+//! How busy and how slow a node is, as its supervisor tells people and the other nodes.
+
+use serde::{Deserialize, Serialize};
+
+/// Means of about the last ten seconds. A figure that cannot be measured is `None`. "The JVM" is the broker, or the
+/// quorum member on a node without one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ResourceUse {
+    /// The node's own clock at the sample, in milliseconds since 1970.
+    pub at: i64,
+    /// Bytes a second on the machine's network interfaces: clients, replication and other programs.
+    pub network_in: Option<u64>,
+    pub network_out: Option<u64>,
+    /// Bytes a second that the JVM reads from disks, without those from the page cache, and that it writes to them.
+    pub disk_read: Option<u64>,
+    pub disk_written: Option<u64>,
+    /// The time of a write on the JVM's slowest disk: that of the last probe, or the device's mean if that is longer.
+    pub disk_write_micros: Option<u64>,
+    /// The share of the time in which a request handler or replica fetcher waits for a disk. Only measured while a
+    /// disk is slow.
+    pub disk_wait_percent: Option<u8>,
+    /// The share of the machine's cores that is in use, by any program.
+    pub cpu_percent: Option<u8>,
+    pub heap_percent: Option<u8>,
+    /// The share of the time in which garbage collections stop the JVM.
+    pub paused_percent: Option<u8>,
+    /// Of the fullest data disk.
+    pub disk_free_percent: Option<u8>,
+}
+
+/// A disk for which the broker has waited most of the last seconds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlowDisk {
+    /// A log directory on it.
+    pub path: String,
+    pub usage: ResourceUse,
+}
