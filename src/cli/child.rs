@@ -12,13 +12,13 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::safety::election::elect_preferred;
 use crate::cluster::safety::permission::check_safety;
-use crate::cluster::safety::snapshot::check_failover;
+use crate::cluster::safety::snapshot::{check_absence, check_failover};
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::diagnosis;
-use crate::machine::disks;
 use crate::machine::processes::set_own_name;
+use crate::machine::{disk_trial, disks};
 use crate::recover::min_insync;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
@@ -71,6 +71,10 @@ async fn answer(config: &Config, request: Request) -> Reply {
             Some(node) => Ok(Reply::Failover(check_failover(config, &store, node.broker, limit).await)),
             None => Err(format!("the configuration has no node {name}")),
         },
+        Request::Others => Ok(Reply::Others(check_absence(config, &store, limit).await)),
+        Request::DiskTrial { path, bytes } => disk_trial::is_slow(&config.paths.runtime_dir, &path, bytes)
+            .map(|is_slow| Reply::DiskTried { is_slow })
+            .map_err(|it| it.to_string()),
         Request::Shared { life, request } => {
             let reply = fulfil(config, &store, life, request, limit).await;
             reply.map(|reply| Reply::Shared(reply, store.brokers()))

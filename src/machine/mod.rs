@@ -12,6 +12,7 @@ pub(crate) mod chosen_members;
 pub mod chosen_security;
 pub(crate) mod clock;
 pub(crate) mod deadline;
+pub(crate) mod disk_trial;
 pub(crate) mod disks;
 pub mod host;
 pub(crate) mod installed;

@@ -409,6 +409,8 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::BudgetExhausted { .. } => ("health", "budget-exhausted"),
         Notice::DiskStalled { .. } => ("health", "disk-stalled"),
         Notice::DiskRecovered { .. } => ("health", "disk-recovered"),
+        Notice::TakenOut { .. } => ("health", "taken-out"),
+        Notice::Returns { .. } => ("health", "returned"),
         Notice::LockAcquired => ("lock", "taken"),
         Notice::LockReleased => ("lock", "returned"),
         Notice::RollTurn { .. } => ("roll", "turn"),

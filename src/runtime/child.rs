@@ -25,8 +25,9 @@ use crate::apply::document::ApplyDoc;
 use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
-use crate::machine::{background, programs};
-use crate::model::{Denial, FailoverOutcome, NodeName, Release, SafetyOutcome, WorkTask};
+use crate::machine::deadline::Deadline;
+use crate::machine::{background, disk_trial, programs};
+use crate::model::{Denial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask};
 use crate::recover::min_insync;
 use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
@@ -48,6 +49,10 @@ pub enum Request {
     Failover,
     /// The failover check for the broker of another node.
     Takeover(NodeName),
+    /// Find out how the cluster does without this node's broker.
+    Others,
+    /// Try whether the disk of this directory is still slow.
+    DiskTrial { path: PathBuf, bytes: u64 },
     /// Change the shared documents in the topic, or read them during a migration. `life` identifies the supervisor's process.
     Shared { life: String, request: SharedRequest },
     /// Move leaders back to the preferred replicas.
@@ -83,6 +88,10 @@ pub enum Request {
 pub enum Reply {
     Safety(SafetyOutcome),
     Failover(FailoverOutcome),
+    Others(OthersSeen),
+    DiskTried {
+        is_slow: bool,
+    },
     /// With the addresses of the brokers that the child has seen.
     Shared(SharedReply, BTreeMap<i32, String>),
     /// How many partitions got a new leader.
@@ -117,7 +126,8 @@ impl Request {
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
             Request::Shared { .. } => TOPIC_LIMIT,
             // With the margin, less than the time after which the supervisor takes the answer for lost.
-            Request::Failover | Request::Takeover(_) => Duration::from_secs(8),
+            Request::Failover | Request::Takeover(_) | Request::Others => Duration::from_secs(8),
+            Request::DiskTrial { .. } => disk_trial::LIMIT,
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
             Request::Space { .. } | Request::ChangeBrake(_) => brake::LIMIT,
@@ -181,6 +191,22 @@ impl Child {
         match self.ask(of.map_or(Request::Failover, Request::Takeover)) {
             Reply::Failover(outcome) => outcome,
             other => FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: other.failure() }.message()]),
+        }
+    }
+
+    pub(super) fn others(&self) -> OthersSeen {
+        match self.ask(Request::Others) {
+            Reply::Others(seen) => seen,
+            other => Need::Unread(other.failure()).into(),
+        }
+    }
+
+    /// A trial that fails at once proves nothing. The broker then judges the disk itself, and may have others.
+    pub(super) fn is_disk_slow(&self, path: PathBuf, bytes: u64) -> bool {
+        let deadline = Deadline::after(disk_trial::LIMIT);
+        match self.ask(Request::DiskTrial { path, bytes }) {
+            Reply::DiskTried { is_slow } => is_slow,
+            _ => deadline.is_over(),
         }
     }
 

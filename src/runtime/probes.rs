@@ -219,6 +219,17 @@ impl Probes {
                 let child = self.child.clone();
                 self.begin_blocking(kind, move || Event::Takeover { ask, outcome: child.failover(Some(node)) });
             }
+            Probe::Others { ask } => {
+                let child = self.child.clone();
+                self.begin_blocking(kind, move || Event::Others { ask, seen: child.others() });
+            }
+            Probe::DiskTrial { ask, path, bytes } => {
+                let child = self.child.clone();
+                self.begin_blocking(kind, move || Event::DiskTrial {
+                    ask,
+                    is_slow: child.is_disk_slow(path.into(), bytes),
+                });
+            }
             Probe::Vote { ask, replace } => {
                 let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());
                 self.begin_blocking(kind, move || Event::Vote {

@@ -31,6 +31,7 @@ use crate::model::ChangeSeen;
 use crate::model::UpgradeSeen;
 use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
 use crate::plan::Plan;
+use crate::supervisor::policy::TOKEN_FRESH;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 use crate::upgrade::kraft::logins;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -173,6 +174,12 @@ impl SharedDocuments {
     /// Requests the restart token from the store, or by the clock if the topic takes no writes.
     async fn token(&self, ask: u64, remedy: &Remedy) -> Event {
         let config = &self.plan.config;
+        // A write would wait for the slow disk. No turn is needed either: all other nodes have said that they are healthy.
+        if let (Remedy::TakeOut { .. }, Some(store)) = (remedy, &self.topic) {
+            let holder = store.last_token_holder(TOKEN_FRESH / 2).await;
+            let other = holder.filter(|holder| holder != config.this_node().name.as_str());
+            return Event::Token { ask, outcome: other.map_or(TokenOutcome::Held, TokenOutcome::Taken) };
+        }
         let since_1970 = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         // The request in this node's turn must not wait for the topic again: the turn would be over by then.
         let await_turn = |until, wait| {
@@ -207,7 +214,7 @@ impl SharedDocuments {
                 TokenOutcome::Taken(RESTARTS.holder(config, now))
             }
             // This request is too old to act on, so the next one follows at once.
-            Remedy::Fence(_) => {
+            Remedy::Fence(_) | Remedy::TakeOut { .. } => {
                 return await_turn(Instant::now() + FENCINGS.wait(config, now) + PROBE_LIMIT, Duration::ZERO);
             }
         };

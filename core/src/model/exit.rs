@@ -281,6 +281,8 @@ pub enum SignalReason {
     BrokerReleased,
     #[error("kafka-node disks rescue has made room, and the producers must be slowed before the broker starts")]
     Rescue,
+    #[error("its slow disk makes the other brokers wait")]
+    SlowDisk,
     /// A reason for SIGTERM or SIGKILL.
     #[error("{0}")]
     Health(HangKind),
@@ -318,6 +320,7 @@ impl SignalReason {
             SignalReason::Recovery => "recover",
             SignalReason::BrokerReleased => "broker-released",
             SignalReason::Rescue => "rescue",
+            SignalReason::SlowDisk => "taken-out",
             SignalReason::Health(kind) => kind.code(),
             SignalReason::GraceOver => "grace-over",
             SignalReason::StopSpins => "stop-spins",

@@ -23,6 +23,7 @@ macro_rules! words {
     )*};
 }
 
+mod absence;
 mod change;
 pub mod checksum;
 mod cluster_state;
@@ -53,6 +54,7 @@ mod voter;
 mod watchdog;
 mod wording;
 
+pub use absence::{Condition, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
 pub use change::{ChangeSeen, MoveProgress};
 pub use cluster_state::{
     ClusterStop, DiskFacts, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,

@@ -11,8 +11,8 @@ use thiserror::Error;
 
 use super::{
     DownKind, ExitCause, FencedBroker, HangKind, Intervention, NodeName, NodeState, NotFencedReason, QuorumRole,
-    Remedy, Restraint, Role, RollVerb, RunId, SafetyMessage, SessionId, SignalReason, Span, StopCause, WaitReason,
-    WatchdogOff,
+    Remedy, Restraint, ReturnCause, Role, RollVerb, RunId, SafetyMessage, SessionId, SignalReason, Span, StopCause,
+    WaitReason, WatchdogOff,
 };
 
 /// The priorities of syslog(3); a smaller number is more urgent. Only those that log4j and kafka-node use.
@@ -108,6 +108,7 @@ impl EventId {
     pub const BUDGET_EXHAUSTED: EventId = EventId(0xea5aef95_d6644ddb_8ecb3ca4_dec2bfc8);
     pub const DISK_STALLED: EventId = EventId(0x505e6867_9fc145fb_be46a3aa_868e1352);
     pub const DISK_RECOVERED: EventId = EventId(0xad51d921_a3aa4bba_b3e8dd92_bcd5a707);
+    pub const TAKEN_OUT: EventId = EventId(0x3e9d07c4_61b84a5f_8c27f0d9_b45a16e3);
     pub const LOSS: EventId = EventId(0x6f8ab2cc_99b753a1_ecb4e6e7_4cdfe961);
     pub const FAULT: EventId = EventId(0x91bd4da8_42444eba_a6ba1e68_3568ea3e);
 }
@@ -218,6 +219,10 @@ pub enum Notice {
     DiskStalled { role: Role, path: String, since: Duration },
     #[error("{role}: the disk of {path} completes writes again")]
     DiskRecovered { role: Role, path: String },
+    #[error("the slow disk of {path} makes the other brokers wait; this broker stops until that disk is fast again")]
+    TakenOut { path: String },
+    #[error("the broker that was taken out starts again: {cause}")]
+    Returns { cause: ReturnCause },
     #[error("{}", WaitReason::Gate { kind: *kind, denials: denials.clone(), left: None })]
     GateWaits { kind: DownKind, denials: Vec<SafetyMessage> },
     #[error("safe to {kind}: the safety check of the cluster passed after {:.1}{}", Span(*.waited), list(.remarks))]
@@ -268,6 +273,7 @@ impl Notice {
             Notice::WatchdogOff { .. } => Some("watchdog-off"),
             Notice::BudgetExhausted { .. } => Some("budget-exhausted"),
             Notice::DiskStalled { .. } => Some("disk-stalled"),
+            Notice::TakenOut { .. } => Some("taken-out"),
             _ => None,
         }
     }
@@ -358,6 +364,8 @@ impl Notice {
             Notice::BudgetExhausted { .. } => (Error, None, EventId::BUDGET_EXHAUSTED),
             Notice::DiskStalled { role, .. } => (Error, Some(*role), EventId::DISK_STALLED),
             Notice::DiskRecovered { role, .. } => (Info, Some(*role), EventId::DISK_RECOVERED),
+            Notice::TakenOut { .. } => (Error, Some(Role::Kafka), EventId::TAKEN_OUT),
+            Notice::Returns { .. } => (Info, Some(Role::Kafka), EventId::TAKEN_OUT),
             Notice::GateWaits { .. } => (Warning, None, EventId::GATE_WAITS),
             Notice::GateOpens { remarks, .. } if remarks.is_empty() => (Info, None, EventId::GATE_OPENS),
             Notice::GateOpens { .. } => (Warning, None, EventId::GATE_OPENS),

@@ -152,6 +152,12 @@ pub enum WaitReason {
     BudgetExhausted { action: Intervention, times: u32, period: Duration, left: Duration },
     #[error("the disk of {path} has completed no write for {}; check it with dmesg and iostat", Span(*.since))]
     DiskStalled { path: String, since: Duration },
+    #[error(
+        "the broker was stopped {} ago, because the slow disk of {path} made the others wait; it starts when that disk \
+         is fast again or the cluster needs it, or after kafka-node watchdog off; check the disk with dmesg and iostat",
+        Span(*.since)
+    )]
+    TakenOut { path: String, since: Duration },
     /// The cause is on kafka-node's side, or at least says nothing about the JVM.
     #[error("kafka-node cannot tell whether the JVM responds, and leaves it alone: {error}")]
     ProbeFailed { error: String },
@@ -279,6 +285,7 @@ impl WaitReason {
             WaitReason::WatchdogOff(_) => "watchdog-off",
             WaitReason::BudgetExhausted { .. } => "budget-exhausted",
             WaitReason::DiskStalled { .. } => "disk-stalled",
+            WaitReason::TakenOut { .. } => "taken-out",
             WaitReason::ProbeFailed { .. } => "probe-failed",
             WaitReason::BrokerUnregistered { .. } => "broker-unregistered",
             WaitReason::BrokerUnlisted { .. } => "broker-unlisted",

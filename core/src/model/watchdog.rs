@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::denial::List;
-use super::{FencedBroker, HangKind, Role, SafetyMessage, Span};
+use super::{Doubt, FencedBroker, HangKind, Role, SafetyMessage, Span};
 
 /// Who switched the watchdog off, why, and for how long. The times are RFC 3339.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +79,8 @@ impl Intervention {
 pub enum Remedy {
     #[error("move the broker's partition leaders away ({0})")]
     Fence(FencedBroker),
+    #[error("stop the broker until the disk of {path} is fast again")]
+    TakeOut { path: String },
     #[error("restart {role} ({kind})")]
     Restart { role: Role, kind: HangKind },
     #[error("make this controller a voter in place of the one with its old disk")]
@@ -90,7 +92,7 @@ pub enum Remedy {
 impl Remedy {
     pub fn intervention(&self) -> Intervention {
         match self {
-            Remedy::Fence(_) => Intervention::Fence,
+            Remedy::Fence(_) | Remedy::TakeOut { .. } => Intervention::Fence,
             Remedy::Restart { role, .. } => Intervention::Restart(*role),
             Remedy::ReplaceVoter => Intervention::ReplaceVoter,
             Remedy::GoBack { role, .. } => Intervention::GoBack(*role),
@@ -113,6 +115,8 @@ pub enum Restraint {
     NoFailover(Vec<SafetyMessage>),
     #[error("a new JVM would wait for the stalled disk of {path} too")]
     StalledDisk { path: String },
+    #[error("{0}")]
+    Doubt(Doubt),
 }
 
 /// Whether other brokers can take over the partitions of this node's broker.

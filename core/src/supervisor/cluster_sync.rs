@@ -93,7 +93,8 @@ impl Supervisor {
             let member = roles.member().then(|| format!("{} {}", self.jvms.quorum(), self.jvms.member().member_word()));
             let kafka = roles.kafka.then(|| format!("kafka {}", self.jvms.broker().readiness()));
             let disk = self.disks.any_stalled().then(|| "disk stalled".to_owned());
-            [member, kafka, disk].into_iter().flatten().collect::<Vec<_>>().join(", ")
+            let taken_out = self.taken_out.is_some().then(|| "taken out for a slow disk".to_owned());
+            [member, kafka, disk, taken_out].into_iter().flatten().collect::<Vec<_>>().join(", ")
         };
         // Without a session in the presence, no other node can fence this one.
         let session = self.session().filter(|_| !self.watchdog.is_off());

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use crate::model::{
     BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
-    FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, NodeName,
-    NodeState, Notice, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, RegistrationOutcome,
-    Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome, SpawnFailure,
-    StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, VoteOutcome, WaitReason, WatchdogOff,
+    FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, Need, NodeName,
+    NodeState, Notice, OthersSeen, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
+    RegistrationOutcome, Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome,
+    SlowDisk, SpawnFailure, StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome, VoteOutcome,
+    WaitReason, WatchdogOff,
 };
 
 use super::fetches::FetchReport;
@@ -53,6 +54,12 @@ pub enum Event {
     Vote { ask: u64, outcome: VoteOutcome },
     /// Answer to [`Probe::Disks`]: the directories in which a write is pending.
     Disks { pending: Vec<StalledDirectory> },
+    /// The broker waits for this disk most of the time. Sent about once a second while that lasts.
+    SlowDisk(SlowDisk),
+    /// Answer to [`Probe::Others`].
+    Others { ask: u64, seen: OthersSeen },
+    /// Answer to [`Probe::DiskTrial`].
+    DiskTrial { ask: u64, is_slow: bool },
     /// Answer to [`Probe::Broker`].
     Broker { run: RunId, outcome: BrokerOutcome },
     /// Answer to [`Probe::InSync`].
@@ -200,6 +207,10 @@ pub enum Probe {
     Vote { ask: u64, replace: bool },
     /// Make a small synced write in each data directory of the running JVMs.
     Disks,
+    /// Find out how the cluster does without this node's broker.
+    Others { ask: u64 },
+    /// Try a burst of synced writes in this directory, and then so many `bytes`.
+    DiskTrial { ask: u64, path: String, bytes: u64 },
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's
     /// health (`presence`).
     SharedState { ask: u64, presence: Presence },
@@ -260,7 +271,8 @@ impl Probe {
                 Event::Takeover { ask, outcome }
             }
             Probe::Vote { ask, .. } => Event::Vote { ask, outcome: VoteOutcome::Failed(reason) },
-            Probe::Disks => return None,
+            Probe::Others { ask } => Event::Others { ask, seen: Need::Unread(reason).into() },
+            Probe::Disks | Probe::DiskTrial { .. } => return None,
             Probe::Elect { ask } => Event::Elect { ask, moved: false },
             Probe::System { ask } => Event::System { ask, outcome: SystemOutcome::Unknown(reason) },
             Probe::Successor { ask, .. } => Event::Successor { ask, outcome: Err(reason) },

@@ -48,3 +48,4 @@ pub use fetches::FetchReport;
 pub use kill_timer::{KillTimer, KillVerdict};
 pub use node::Supervisor;
 pub use policy::Policy;
+pub use watchdog::taken_out::TRIAL_TIME;

@@ -29,7 +29,9 @@ use super::watchdog::Watchdog;
 use super::watchdog::disks::Disks;
 use super::watchdog::election::Election;
 use super::watchdog::permit::FailoverCheck;
+use super::watchdog::slow_disk::Episode;
 use super::watchdog::suspicion::Suspicion;
+use super::watchdog::taken_out::{Returns, TakenOut};
 use super::watchdog::token::Token;
 
 /// What is known of the other quorum members is valid for this long: three polls and one lost answer.
@@ -55,6 +57,11 @@ pub struct Supervisor {
     pub(super) election: Election,
     /// Set while the broker does not respond or its disk is stalled: the supervisor may then fence it.
     pub(super) suspicion: Option<Suspicion>,
+    /// Set while the broker keeps waiting for a slow disk.
+    pub(super) episode: Option<Episode>,
+    /// Set from the stop of that broker until it may start.
+    pub(super) taken_out: Option<TakenOut>,
+    pub(super) returns: Returns,
     /// Whether the machines of the other nodes respond.
     pub(super) machines: Machines,
     /// With KRaft: whether the broker of a silent machine still reaches the active controller.
@@ -121,6 +128,9 @@ impl Supervisor {
             vote: Vote::default(),
             election: Election::default(),
             suspicion: None,
+            episode: None,
+            taken_out: None,
+            returns: Returns::default(),
             machines: others,
             fetches: Fetches::default(),
             last_advance: now,
@@ -180,6 +190,17 @@ impl Supervisor {
             Event::Failover { ask, outcome } => self.failover.handle(now, ask, outcome),
             Event::Vote { ask, outcome } => self.handle_vote(now, ask, outcome),
             Event::Disks { pending } => self.disks.handle(now, pending, &mut self.out),
+            Event::SlowDisk(disk) => self.note_slow_disk(now, disk),
+            Event::Others { ask, seen } => match (&mut self.taken_out, &mut self.episode) {
+                (Some(taken), _) => taken.handle_others(now, ask, seen),
+                (None, Some(episode)) => episode.handle_others(now, ask, seen),
+                (None, None) => {}
+            },
+            Event::DiskTrial { ask, is_slow } => {
+                if let Some(taken) = &mut self.taken_out {
+                    taken.handle_trial(now, ask, is_slow);
+                }
+            }
             Event::Preflight { role, outcome } => {
                 let (service, out) = self.service_mut(role);
                 service.handle_preflight(now, outcome, out);
@@ -427,6 +448,7 @@ impl Supervisor {
         if !self.has_stopped() {
             self.watch_shutdown(now);
             self.watchdog.begin_round();
+            self.keep_out(now);
             self.choose_settings(now);
             self.jvms.members_mut().for_each(|member| member.tick(now, true, false, &mut self.out));
             let serves = self.jvms.member().is_in_quorum();
@@ -434,7 +456,9 @@ impl Supervisor {
             let (quorum, is_fencing) = (self.quorum(now), self.fencing.pending_since().is_some());
             let unprovable = self.note_undecided(now) && matches!(self.jvms.broker().state, State::Waiting(_));
             self.admits_broker = quorum || unprovable || self.out.policy.combined;
-            self.jvms.broker_mut().tick(now, self.admits_broker, is_fencing, &mut self.out);
+            if !self.is_kept_out() {
+                self.jvms.broker_mut().tick(now, self.admits_broker, is_fencing, &mut self.out);
+            }
             self.note_registration(now);
             self.watch_machines(now);
             self.watch_fetches(now);

@@ -23,7 +23,7 @@ impl Supervisor {
     /// An operator has released the reserve of a broker's disk. A start that is under way was checked before that, so
     /// it would serve without the brake: it begins again. A broker that has served keeps running.
     pub fn reserve_was_released(&mut self, now: Moment) {
-        if self.is_stopping() || self.has_stopped() {
+        if self.is_stopping() || self.has_stopped() || self.is_kept_out() {
             return;
         }
         let broker = self.jvms.broker_mut();

@@ -98,6 +98,12 @@ impl Supervisor {
         if let Some(held) = service.held_broker() {
             return held.reasons.clone();
         }
+        if let Some(taken) = &self.taken_out
+            && service.roles.kafka
+        {
+            let shutdown = service.stopping_run().map(|it| WaitReason::ControlledShutdown { since, drain: it.drain });
+            return [taken.reason(now)].into_iter().chain(shutdown).collect();
+        }
         let mut reasons = match &service.state {
             State::Down if service.roles.kafka && self.leaving.stop().is_some() => {
                 return self.fencing.reason(&self.out).into_iter().collect();

@@ -46,6 +46,11 @@ impl Wait {
         }
     }
 
+    /// For a broker that is taken out: nothing is due, and it gets no tick.
+    pub(super) fn suspended() -> Wait {
+        Wait { preflight: PollTimer::default(), ..Wait::new(Moment::ZERO) }
+    }
+
     /// Sends the probes that are due, and announces new reasons. `is_fencing`: a session of the last run is being
     /// closed, which removes its registration.
     pub(super) fn tick(&mut self, now: Moment, role: Role, quorum: bool, is_fencing: bool, out: &mut Context) {

@@ -32,11 +32,14 @@ use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
 use crate::config::{ClusterKind, Config, Node};
+use crate::machine::clock::unix_millis;
 use crate::machine::deadline::Deadline;
 use crate::model::{
-    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen, QuorumAnswer, QuorumRole, Role,
+    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, OthersSeen, PartitionSeen, QuorumAnswer,
+    QuorumRole, Role,
 };
 
+use super::absence::{judge_absence, need_of_quorum};
 use super::dual_write::await_written;
 use super::failover::judge_failover;
 use super::verdict::{BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, TopicSeen};
@@ -126,16 +129,12 @@ pub async fn without_left(config: &Config) -> Config {
 /// Runs the failover check for `broker`, within `limit`. It asks neither the active controller of a ZooKeeper
 /// cluster nor the shared topic, because the broker in question may be the one or lead the other.
 pub async fn check_failover(config: &Config, store: &Store, broker: BrokerId, limit: Duration) -> FailoverOutcome {
-    let (deadline, deciding, mut view) = (Deadline::after(limit), deciding(config).await, ClusterSnapshot::default());
-    read_topics(deciding, broker, deadline, false, &mut view).await;
+    let deadline = Deadline::after(limit);
+    let deciding = deciding(config).await;
+    let view = read_partitions(deciding, store, broker, deadline).await;
     let mut lagging = Vec::new();
     match deciding.kind {
-        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
-            let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
-            let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
-            let partitions = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
-            view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
-        }
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {}
         ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
             // A broker whose disk is stalled too stays in its ISRs, but lags in the metadata log once appends block.
             let leader = quorum::leader(&Controller::all(deciding), deadline.left()).await;
@@ -145,6 +144,39 @@ pub async fn check_failover(config: &Config, store: &Store, broker: BrokerId, li
         }
     }
     judge_failover(&view, broker, &lagging)
+}
+
+/// Finds out how the cluster does without this node's broker. A missing vote does not wait for the other reads.
+pub(crate) async fn check_absence(config: &Config, store: &Store, limit: Duration) -> OthersSeen {
+    let deadline = Deadline::after(limit);
+    let own = config.this_node();
+    let quorum = async {
+        if own.is_combined()
+            && let Some(need) = need_of_quorum(config, &members(config, limit).await)
+        {
+            return Err(need);
+        }
+        Ok(())
+    };
+    let partitions = async { Ok(read_partitions(deciding(config).await, store, own.broker, deadline).await) };
+    let presences = async { Ok(store.last_presences(MEMBER_LIMIT).await.unwrap_or_default()) };
+    match tokio::try_join!(quorum, partitions, presences) {
+        Ok(((), view, presences)) => judge_absence(config, &view, &presences, unix_millis()),
+        Err(need) => need.into(),
+    }
+}
+
+/// The topics, with the current ISRs where `broker` has a replica.
+async fn read_partitions(deciding: &Config, store: &Store, broker: BrokerId, deadline: Deadline) -> ClusterSnapshot {
+    let mut view = ClusterSnapshot::default();
+    read_topics(deciding, broker, deadline, false, &mut view).await;
+    if deciding.uses_zookeeper() {
+        let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
+        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
+        let partitions = partitions.filter(|(_, partition)| partition.replicas.contains(&broker));
+        view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
+    }
+    view
 }
 
 /// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon

@@ -1,6 +1,7 @@
 //! Whether a node may stop (`verdict`), in which order the nodes restart (`roll_order`), and whether other brokers can
 //! take over from one (`failover`).
 
+pub mod absence;
 pub mod failover;
 pub mod roll_order;
 pub mod verdict;

@@ -10,7 +10,9 @@ pub(super) mod election;
 pub(super) mod health;
 pub(super) mod permit;
 pub(super) mod restart_hung;
+pub(super) mod slow_disk;
 pub(super) mod suspicion;
+pub(super) mod taken_out;
 pub(super) mod token;
 
 use std::mem::{discriminant, take};

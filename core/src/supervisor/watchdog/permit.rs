@@ -1,5 +1,5 @@
-//! The one way to an automatic action on a running JVM of this node. `suspicion` and `restart_hung` ask in every round
-//! of decisions for what they would do; this file requests what is missing, and says yes once everything is there.
+//! The one way to an automatic action on a running JVM of this node. Its callers ask in every round of decisions
+//! for what they would do; this file requests what is missing, and says yes once everything is there.
 //!
 //! ```text
 //! watchdog on, budget left, disk not stalled --> restart token --> failover check under the token --> permitted
@@ -17,6 +17,9 @@ use crate::supervisor::event::Probe;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP, FAILOVER_FRESH};
 use crate::supervisor::poll_timer::{PollTimer, earliest};
+
+use super::slow_disk::Episode;
+use super::taken_out::TakenOut;
 
 /// What an action needs besides the watchdog's consent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,13 +101,17 @@ fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMe
         (FailoverOutcome::Safe, _)
         | (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Restart { .. })
         | (_, Remedy::ReplaceVoter | Remedy::GoBack { .. }) => None,
-        (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Fence(_)) => Some(Vec::new()),
+        (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Fence(_) | Remedy::TakeOut { .. }) => {
+            Some(Vec::new())
+        }
         // Other replicas cannot get in sync before this very broker has restarted.
         (FailoverOutcome::Unsafe(denials), Remedy::Restart { kind: HangKind::IsrFrozen, .. }) => {
             let others: Vec<_> = denials.iter().filter(|denial| denial.code != "under-replicated").cloned().collect();
             (!others.is_empty()).then_some(others)
         }
-        (FailoverOutcome::Unsafe(denials), Remedy::Fence(_) | Remedy::Restart { .. }) => Some(denials.clone()),
+        (FailoverOutcome::Unsafe(denials), Remedy::Fence(_) | Remedy::TakeOut { .. } | Remedy::Restart { .. }) => {
+            Some(denials.clone())
+        }
     }
 }
 
@@ -114,9 +121,11 @@ impl Supervisor {
         if self.leaving.stop().is_some() {
             // A stop has its own signals and time limits.
             self.end_suspicion(now);
+            self.episode = None;
             self.token.release(&mut self.out);
         } else {
             self.suspect(now);
+            self.relieve(now);
             self.restart_hung(now);
             self.unblock_election(now);
             self.tick_token(now);
@@ -175,6 +184,12 @@ impl Supervisor {
     /// When [`Supervisor::watch`] next has something to do by time alone. The polls of a silent JVM and of a stalled
     /// disk wake it often enough for the rest.
     pub(in crate::supervisor) fn wakeup_watch(&self) -> Option<Moment> {
-        earliest([self.token.wakeup(), self.failover.timer.wakeup(), self.wakeup_dumps()])
+        earliest([
+            self.token.wakeup(),
+            self.failover.timer.wakeup(),
+            self.wakeup_dumps(),
+            self.episode.as_ref().and_then(Episode::wakeup),
+            self.taken_out.as_ref().and_then(TakenOut::wakeup),
+        ])
     }
 }

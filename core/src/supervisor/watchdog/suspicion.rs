@@ -9,7 +9,7 @@
 //!   '------------------------------ it responds, and no disk is stalled; or another run ------------'
 //! ```
 //! # Invariants
-//! - A broker that is merely slow is never fenced: the other brokers would meet the same load.
+//! - A broker that is merely slow is never fenced. `slow_disk` compares it with the others.
 //! - One silence costs one session. A stalled broker is fenced again only if it is back in an ISR.
 //! - A broker is not kept fenced once the failover check says that a partition without a leader awaits it.
 

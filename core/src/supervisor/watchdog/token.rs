@@ -133,6 +133,10 @@ impl Supervisor {
     /// Whether the service is not back yet, but on its way.
     fn is_coming_back(&self, now: Moment, kept: &mut Kept) -> bool {
         let role = kept.remedy.role();
+        // It may be out for days. The failover checks of the others see that.
+        if role == Role::Kafka && self.is_kept_out() {
+            return false;
+        }
         let service = &self.jvms[role];
         let is_in_sync = |live: &LiveRun| live.is_in_sync() && self.suspicion.is_none();
         if service.ready().is_some_and(|live| role != Role::Kafka || is_in_sync(live)) {

@@ -1,0 +1,99 @@
+//! What a supervisor finds out before it takes its broker out for a slow disk, and while the broker is out.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use super::{NodeName, ResourceUse};
+
+/// How the cluster does, or would do, without this node's broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OthersSeen {
+    pub need: Option<Need>,
+    /// The broker is in the ISR of all its partitions.
+    pub is_in_sync: bool,
+    /// Every other node that does not leave.
+    pub nodes: Vec<OtherNode>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherNode {
+    pub name: NodeName,
+    pub has_broker: bool,
+    /// `None` without a presence, or with one of a release that measures nothing.
+    pub condition: Option<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Condition {
+    /// A change that is older than this would show.
+    pub age: Duration,
+    pub is_healthy: bool,
+    /// The code of what slows the node.
+    pub slowdown: Option<String>,
+    pub usage: ResourceUse,
+}
+
+/// Why the broker must run in spite of its disk.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+pub enum Need {
+    #[error("{0} would have too few replicas in sync without it")]
+    Partition(String),
+    #[error("the quorum needs its vote")]
+    Vote,
+    #[error("the other controllers have no quorum")]
+    Election,
+    #[error("the state of the cluster is unknown: {0}")]
+    Unread(String),
+    #[error("{0} is not healthy")]
+    Unhealthy(NodeName),
+    #[error("{node} is slow too ({code})")]
+    Suffers { node: NodeName, code: String },
+}
+
+impl From<Need> for OthersSeen {
+    fn from(need: Need) -> OthersSeen {
+        OthersSeen { need: Some(need), ..OthersSeen::default() }
+    }
+}
+
+impl Need {
+    /// Whether it may be over in a few seconds. The exit of an active controller causes these.
+    pub fn may_pass(&self) -> bool {
+        match self {
+            Need::Election | Need::Unread(_) | Need::Unhealthy(_) => true,
+            Need::Partition(_) | Need::Vote | Need::Suffers { .. } => false,
+        }
+    }
+}
+
+/// Why a broker with a slow disk stays. The text follows "but".
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum Doubt {
+    #[error("{0}")]
+    Needed(Need),
+    #[error("it is catching up, which explains the load on its disk")]
+    CatchesUp,
+    #[error("{0} has published no recent figures; that needs kafka-node 0.6, and clocks that agree")]
+    Unknown(NodeName),
+    #[error("the disk of {0} is not much faster")]
+    AlikeSlow(NodeName),
+    #[error("it reads or writes more than the other brokers, which would get that load")]
+    MoreLoad,
+    #[error("a node is under maintenance")]
+    Maintenance,
+    #[error("the other brokers were overloaded when it was last out")]
+    Overloaded,
+}
+
+/// Why a broker that was taken out starts again.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ReturnCause {
+    #[error("the disk of {0} is no longer slow")]
+    Healed(String),
+    #[error("{0}")]
+    Needed(Need),
+    #[error("the watchdog is off")]
+    WatchdogOff,
+}

@@ -1,0 +1,208 @@
+//! Takes out a broker whose slow disk makes every write with `acks=all` wait. Permit, token and budget are those of a
+//! stalled disk (`suspicion`). But a fence is not enough: this broker would rejoin the ISRs, and its clients would keep
+//! its outdated metadata. So its JVM stops, and `taken_out` decides when it starts again.
+//!
+//! # Invariants
+//! - The harm has lasted for [`HARM_FOR`] without a stall.
+//! - Every other node is healthy, by figures from after the harm began. So no two nodes take their brokers out.
+//! - Every other broker's disk is much faster, and some of them bear as much load.
+
+use std::time::Duration;
+
+use crate::model::{
+    Doubt, LockSeen, Moment, Need, OtherNode, OthersSeen, Remedy, ResourceUse, Restraint, Role, RunId, SlowDisk,
+};
+use crate::supervisor::event::Probe;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP};
+use crate::supervisor::poll_timer::PollTimer;
+
+use super::permit::Needs;
+
+/// Longer than the flush of a segment, and than it takes to notice a stall.
+const HARM_FOR: Duration = Duration::from_secs(8);
+/// A report of harm holds for this long. They come each second.
+const HARM_FRESH: Duration = Duration::from_secs(3);
+/// After this long without harm, what was learnt about it is forgotten.
+const EPISODE_ENDS: Duration = Duration::from_secs(60);
+/// Another node may notice the same cause this much later.
+const NOTICED_WITHIN: Duration = Duration::from_secs(4);
+/// Two intervals of a presence, and one of a sample.
+const FIGURES_FRESH: Duration = Duration::from_secs(25);
+/// The look at the others outlasts the failover check that follows it.
+const LOOK_FRESH: Duration = Duration::from_secs(10);
+/// The other disks must be this many times faster.
+const FASTER: u64 = 5;
+/// A read of old records makes the disk seek, so it counts as this many bytes that are appended.
+const READ_WEIGHT: u64 = 4;
+/// Fewer further bytes a second overload no disk.
+const LOAD_NOISE: u64 = 128 * 1024;
+
+/// A time in which one run of the broker keeps waiting for a disk, with short breaks.
+#[derive(Debug)]
+pub(in crate::supervisor) struct Episode {
+    run: RunId,
+    disk: SlowDisk,
+    /// The first and the last report since the last break.
+    since: Moment,
+    last: Moment,
+    timer: PollTimer,
+    /// The last look at the others, and when it arrived.
+    seen: Option<(Moment, OthersSeen)>,
+    /// Catching up was not the cause. Kafka may have removed the broker from some ISRs since.
+    was_in_sync: bool,
+    /// The most that other brokers have read and written in a second. Producers that wait send in bursts.
+    most_read: u64,
+    most_written: u64,
+}
+
+impl Episode {
+    fn begin(now: Moment, run: RunId, disk: SlowDisk) -> Episode {
+        Episode {
+            run,
+            disk,
+            since: now,
+            last: now,
+            timer: PollTimer::default(),
+            seen: None,
+            was_in_sync: false,
+            most_read: 0,
+            most_written: 0,
+        }
+    }
+
+    pub(in crate::supervisor) fn handle_others(&mut self, now: Moment, ask: u64, seen: OthersSeen) {
+        if !self.timer.is_answer(ask) {
+            return;
+        }
+        // Each look starts a process, and reads all partitions.
+        self.timer.schedule(now + (now.since(self.since) / 20).clamp(FAILOVER_AGAIN / 2, FAILOVER_AGAIN_CAP));
+        self.was_in_sync |= seen.is_in_sync;
+        for condition in seen.nodes.iter().filter(|it| it.has_broker).filter_map(|it| it.condition.as_ref()) {
+            self.most_read = self.most_read.max(condition.usage.disk_read.unwrap_or(0));
+            self.most_written = self.most_written.max(condition.usage.disk_written.unwrap_or(0));
+        }
+        self.seen = Some((now, seen));
+    }
+
+    fn is_proven(&self, now: Moment) -> bool {
+        now.since(self.last) <= HARM_FRESH && self.last.since(self.since) >= HARM_FOR
+    }
+
+    /// What speaks against the disk as the cause, or against the cure. `seen` has arrived `at`.
+    fn doubt(&self, at: Moment, seen: &OthersSeen) -> Option<Doubt> {
+        if let Some(need) = &seen.need {
+            return Some(Doubt::Needed(need.clone()));
+        }
+        if let Some(doubt) = seen.nodes.iter().find_map(|node| self.doubt_about(at, node)) {
+            return Some(doubt);
+        }
+        if !self.was_in_sync {
+            return Some(Doubt::CatchesUp);
+        }
+        self.has_more_load().then_some(Doubt::MoreLoad)
+    }
+
+    fn doubt_about(&self, at: Moment, node: &OtherNode) -> Option<Doubt> {
+        let oldest = at.since(self.since).saturating_sub(NOTICED_WITHIN).min(FIGURES_FRESH);
+        let unknown = Some(Doubt::Unknown(node.name.clone()));
+        let Some(condition) = node.condition.as_ref().filter(|it| it.age <= oldest) else { return unknown };
+        if let Some(need) = trouble_of(node) {
+            return Some(Doubt::Needed(need));
+        }
+        if !node.has_broker {
+            return None;
+        }
+        let Some(theirs) = condition.usage.disk_write_micros else { return unknown };
+        let own = self.disk.usage.disk_write_micros.unwrap_or(0);
+        (theirs.saturating_mul(FASTER) > own).then(|| Doubt::AlikeSlow(node.name.clone()))
+    }
+
+    /// Whether over a quarter of its load is more than any other broker has had. Without figures, it may be.
+    fn has_more_load(&self) -> bool {
+        let ResourceUse { disk_read: Some(read), disk_written: Some(written), .. } = self.disk.usage else {
+            return true;
+        };
+        let load = |read: u64, written: u64| read.saturating_mul(READ_WEIGHT).saturating_add(written);
+        let excess = load(read.saturating_sub(self.most_read), written.saturating_sub(self.most_written));
+        excess > LOAD_NOISE.max(load(read, written) / 4)
+    }
+
+    pub(super) fn wakeup(&self) -> Option<Moment> {
+        self.timer.wakeup()
+    }
+}
+
+/// What `node` has recently said against the absence of another broker.
+pub(super) fn trouble_of(node: &OtherNode) -> Option<Need> {
+    let condition = node.condition.as_ref().filter(|it| it.age <= FIGURES_FRESH)?;
+    match &condition.slowdown {
+        Some(code) if node.has_broker => Some(Need::Suffers { node: node.name.clone(), code: code.clone() }),
+        Some(_) | None => (!condition.is_healthy).then(|| Need::Unhealthy(node.name.clone())),
+    }
+}
+
+impl Supervisor {
+    /// The broker has waited for this disk most of the last seconds.
+    pub(in crate::supervisor) fn note_slow_disk(&mut self, now: Moment, disk: SlowDisk) {
+        let Some(run) = self.serving_run() else { return };
+        match &mut self.episode {
+            Some(episode) if episode.run == run => {
+                if now.since(episode.last) > HARM_FRESH {
+                    episode.since = now;
+                }
+                episode.last = now;
+                episode.disk = disk;
+            }
+            Some(_) | None => self.episode = Some(Episode::begin(now, run, disk)),
+        }
+    }
+
+    /// Takes the broker out once there is proof and permission.
+    pub(in crate::supervisor) fn relieve(&mut self, now: Moment) {
+        let run = self.serving_run();
+        self.episode.take_if(|it| Some(it.run) != run || now.since(it.last) >= EPISODE_ENDS);
+        let of_node = self.doubt_of_node(now);
+        let Some(episode) = &mut self.episode else { return };
+        if self.disks.stalled(Role::Kafka).is_some() {
+            episode.since = now;
+        }
+        if !episode.is_proven(now) {
+            episode.timer.stop();
+            episode.seen = None;
+            return;
+        }
+        episode.was_in_sync |= self.returns.is_still_slow(now);
+        episode.timer.start(now);
+        if let Some(ask) = episode.timer.ask(now, &mut self.out) {
+            self.out.probe(Probe::Others { ask });
+        }
+        let Some((at, seen)) = &episode.seen else { return };
+        let is_fresh = now.since(*at) <= LOOK_FRESH;
+        let disk = episode.disk.clone();
+        let remedy = Remedy::TakeOut { path: disk.path.clone() };
+        match of_node.or_else(|| episode.doubt(*at, seen)) {
+            // The next figures are on their way.
+            Some(Doubt::Unknown(_)) if now.since(episode.since) < FIGURES_FRESH => {}
+            Some(doubt) => self.watchdog.withhold(&remedy, Restraint::Doubt(doubt), &mut self.out),
+            None => {
+                if self.permit(now, &remedy, Needs::Failover) && is_fresh {
+                    self.commit(now, remedy);
+                    self.take_out(now, &disk);
+                }
+            }
+        }
+    }
+
+    fn doubt_of_node(&self, now: Moment) -> Option<Doubt> {
+        // The holder may have passed its safety check, and stop at any moment.
+        if self.cluster.shared.as_ref().is_some_and(|it| it.lock == LockSeen::Theirs) {
+            return Some(Doubt::Maintenance);
+        }
+        self.returns.has_overloaded_others(now).then_some(Doubt::Overloaded)
+    }
+
+    fn serving_run(&self) -> Option<RunId> {
+        self.jvms.broker().live().filter(|live| live.served()).map(|live| live.run.id)
+    }
+}

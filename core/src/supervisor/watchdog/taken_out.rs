@@ -1,0 +1,183 @@
+//! A broker that `slow_disk` has taken out: its start waits until the disk is fast again, or the cluster needs it.
+//!
+//! # Invariants
+//! - The start is held back only while recent looks prove that the cluster does without the broker. Nothing is stored,
+//!   so the next supervisor starts it.
+//! - The disk gets no trial while the JVM runs.
+//! - A disk that passes its trials and is slow again stays out longer each time.
+
+use std::time::Duration;
+
+use crate::model::{
+    Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, SignalReason, SlowDisk, WaitReason,
+};
+use crate::supervisor::event::Probe;
+use crate::supervisor::node::Supervisor;
+use crate::supervisor::policy::FAILOVER_AGAIN;
+use crate::supervisor::poll_timer::{PollTimer, earliest};
+use crate::supervisor::service::State;
+use crate::supervisor::waiting::Wait;
+
+use super::slow_disk::trouble_of;
+
+/// How long a need that may pass must last: an election, and the presences after it.
+const NEED_PATIENCE: Duration = Duration::from_secs(10);
+/// The broker starts if no look has shown for this long that it is not needed. That outlasts one lost reply.
+const PROOF_LASTS: Duration = Duration::from_secs(25);
+const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The disk must pass this many trials in a row.
+const TRIALS: u32 = 4;
+/// The time for the bytes of a trial.
+pub const TRIAL_TIME: Duration = Duration::from_secs(2);
+/// The time before the first trial, by the number of relapses. A cloud's disk saves up credits while it is idle.
+const REST_MINUTES: [u64; 5] = [0, 2, 10, 60, 240];
+/// How long a return counts for the next decision.
+const REMEMBERED: Duration = Duration::from_secs(3600);
+
+#[derive(Debug)]
+pub(in crate::supervisor) struct TakenOut {
+    path: String,
+    since: Moment,
+    /// When the JVM last ran, or the last look found no need.
+    spare_at: Moment,
+    /// What the last look has found, and when the first look of this row found a need.
+    need: Option<(Need, Moment)>,
+    looks: PollTimer,
+    trials: PollTimer,
+    trial_bytes: u64,
+    passed: u32,
+}
+
+/// How the broker has last returned.
+#[derive(Debug, Default)]
+pub(in crate::supervisor) struct Returns {
+    last: Option<(Moment, ReturnCause)>,
+    relapses: usize,
+}
+
+impl Returns {
+    fn recent(&self, now: Moment) -> Option<&ReturnCause> {
+        self.last.as_ref().filter(|(at, _)| now.since(*at) < REMEMBERED).map(|(_, cause)| cause)
+    }
+
+    /// The disk has not passed its trials, so catching up is no excuse.
+    pub(super) fn is_still_slow(&self, now: Moment) -> bool {
+        matches!(self.recent(now), Some(ReturnCause::Needed(_) | ReturnCause::WatchdogOff))
+    }
+
+    pub(super) fn has_overloaded_others(&self, now: Moment) -> bool {
+        matches!(self.recent(now), Some(ReturnCause::Needed(Need::Suffers { .. })))
+    }
+}
+
+impl TakenOut {
+    pub(in crate::supervisor) fn handle_others(&mut self, now: Moment, ask: u64, seen: OthersSeen) {
+        if !self.looks.is_answer(ask) {
+            return;
+        }
+        self.looks.schedule(now + FAILOVER_AGAIN);
+        let needs = seen.need.into_iter().chain(seen.nodes.iter().filter_map(trouble_of));
+        let since = self.need.as_ref().map_or(now, |(_, since)| *since);
+        self.need = needs.min_by_key(Need::may_pass).map(|need| (need, since));
+        if self.need.is_none() {
+            self.spare_at = now;
+        }
+    }
+
+    pub(in crate::supervisor) fn handle_trial(&mut self, now: Moment, ask: u64, is_slow: bool) {
+        if self.trials.is_answer(ask) {
+            self.trials.schedule(now + TRIAL_INTERVAL);
+            self.passed = if is_slow { 0 } else { self.passed.saturating_add(1) };
+        }
+    }
+
+    fn lasting_need(&self, now: Moment) -> Option<Need> {
+        let is_unproven = now.since(self.spare_at) >= PROOF_LASTS;
+        match &self.need {
+            Some((need, since)) if !need.may_pass() || now.since(*since) >= NEED_PATIENCE => Some(need.clone()),
+            Some(_) | None => is_unproven.then(|| Need::Unread("no response in time".to_owned())),
+        }
+    }
+
+    pub(in crate::supervisor) fn reason(&self, now: Moment) -> WaitReason {
+        WaitReason::TakenOut { path: self.path.clone(), since: now.since(self.since) }
+    }
+
+    pub(super) fn wakeup(&self) -> Option<Moment> {
+        earliest([self.looks.wakeup(), self.trials.wakeup()])
+    }
+}
+
+impl Supervisor {
+    pub(super) fn take_out(&mut self, now: Moment, disk: &SlowDisk) {
+        self.returns.relapses = match self.returns.recent(now) {
+            None => 0,
+            Some(ReturnCause::Healed(_)) => (self.returns.relapses + 1).min(REST_MINUTES.len() - 1),
+            Some(ReturnCause::Needed(_) | ReturnCause::WatchdogOff) => self.returns.relapses,
+        };
+        // Half as much again as the disk has managed while it was slow, but no more than any sound disk writes.
+        let managed = disk.usage.disk_written.unwrap_or(0).saturating_mul(TRIAL_TIME.as_secs());
+        self.taken_out = Some(TakenOut {
+            path: disk.path.clone(),
+            since: now,
+            spare_at: now,
+            need: None,
+            looks: PollTimer::default(),
+            trials: PollTimer::default(),
+            trial_bytes: managed.saturating_add(managed / 2).clamp(4 * MIB, 64 * MIB),
+            passed: 0,
+        });
+        self.episode = None;
+        self.end_suspicion(now);
+        self.out.say(Notice::TakenOut { path: disk.path.clone() });
+        let broker = self.jvms.broker_mut();
+        broker.restarts_on_request = true;
+        broker.is_on_trial = false;
+        broker.terminate(now, SignalReason::SlowDisk, self.out.policy.grace, &mut self.out);
+    }
+
+    /// Whether the broker has exited, and must not start.
+    pub(in crate::supervisor) fn is_kept_out(&self) -> bool {
+        self.taken_out.is_some() && self.jvms.broker().run().is_none()
+    }
+
+    /// Looks at the cluster and tries the disk, and lets the broker start if there is a cause.
+    pub(in crate::supervisor) fn keep_out(&mut self, now: Moment) {
+        if self.leaving.stop().is_some() && !self.keeps(Role::Kafka) {
+            self.taken_out = None;
+        }
+        let Some(taken) = &mut self.taken_out else { return };
+        if self.jvms.broker().run().is_some() {
+            taken.spare_at = now;
+            return;
+        }
+        if matches!(self.jvms.broker().state, State::Backoff { .. }) {
+            self.jvms.broker_mut().enter(now, State::Waiting(Wait::suspended()));
+        }
+        // Without a budget, the next relapse would have no cure.
+        let has_budget = self.watchdog.restraint(now, Intervention::Fence, &self.out.policy).is_none();
+        let is_healed = taken.passed >= TRIALS && (has_budget || self.returns.relapses == 0);
+        let cause = match taken.lasting_need(now) {
+            _ if self.watchdog.is_off() => Some(ReturnCause::WatchdogOff),
+            Some(need) => Some(ReturnCause::Needed(need)),
+            None => is_healed.then(|| ReturnCause::Healed(taken.path.clone())),
+        };
+        if let Some(cause) = cause {
+            self.taken_out = None;
+            if let State::Waiting(wait) = &mut self.jvms.broker_mut().state {
+                *wait = Wait::new(now);
+            }
+            self.returns.last = Some((now, cause.clone()));
+            return self.out.say(Notice::Returns { cause });
+        }
+        taken.looks.start(now);
+        if let Some(ask) = taken.looks.ask(now, &mut self.out) {
+            self.out.probe(Probe::Others { ask });
+        }
+        let rest = REST_MINUTES.get(self.returns.relapses).copied().unwrap_or(0);
+        taken.trials.start(now + Duration::from_secs(60 * rest));
+        if let Some(ask) = taken.trials.ask(now, &mut self.out) {
+            self.out.probe(Probe::DiskTrial { ask, path: taken.path.clone(), bytes: taken.trial_bytes });
+        }
+    }
+}
