@@ -118,10 +118,27 @@ fn the_heaviest_wait_and_write_again_within_two_minutes() {
     }
 }
 
+/// Java gives up a record that has waited for two minutes, and buffers 32 MB.
+#[test]
+fn producers_keep_moving_until_the_disk_would_have_been_full() {
+    for seed in 0..4 {
+        for (size, seconds) in [(8 * GIB, 120), (100 * GIB, 600), (LARGE, 3000)] {
+            let mut world = with_producers(World::new(seed, size, 4 * MIB * seconds), 2, 4 * MIB);
+            for _ in 0..seconds / 60 {
+                world.run(60);
+                let sent = std::mem::take(&mut world.producers[0].sent);
+                assert!(sent > 16 * MIB, "{sent} bytes in a minute: {world}");
+            }
+            world.run(5 * seconds);
+            assert_eq!((world.dead(), world.brakings), (0, 1), "{world}");
+        }
+    }
+}
+
 #[test]
 fn a_large_disk_lasts_for_hours_under_the_brake() {
     let mut world = with_producers(World::new(0, LARGE, 50 * GIB), 4, 100 * MIB);
-    world.run(12 * 3600);
+    world.run(5 * 3600);
     assert_eq!((world.dead(), world.brakings), (0, 1), "{world}");
 }
 

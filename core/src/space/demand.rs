@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::model::{MIB, Moment};
 
-use super::disk::Disk;
+use super::disk::{APPROACH, Disk};
 use super::look::Need;
 use super::quotas::Rate;
 use super::trend::WINDOW;
@@ -37,6 +37,9 @@ pub(super) struct Demand {
     pub rate: Rate,
     /// What the producers wrote in a second without the brake.
     unbraked: f64,
+    /// With more free bytes, they keep up to half of that speed. So none stands still, and gives up records, long
+    /// before the disk would have been full without the brake.
+    gentle_above: u64,
     /// The last change of `rate`, and the least that the disk could bear since.
     changed: Moment,
     bearable: f64,
@@ -67,7 +70,9 @@ impl Demand {
         let halvings = (spare_time.as_secs_f64() / (STEP * 4).as_secs_f64()).min(20.0);
         let first = (inflow / 2.0 * halvings.exp2()).min(HIGHEST_START).max(inflow / 2.0);
         let rate = Rate::up_to(first as u64).max(Rate::CRAWL);
-        Some(Demand { unbraked: inflow, bearable: disk.bearable(inflow), ..Demand::at(now, rate) })
+        let gentle_above = (disk.sample.free / 3).max((inflow * APPROACH * 0.75) as u64);
+        let demand = Demand { unbraked: inflow, gentle_above, ..Demand::at(now, rate) };
+        Some(Demand { bearable: demand.admitted(disk), ..demand })
     }
 
     /// Continues a brake that is on.
@@ -75,6 +80,7 @@ impl Demand {
         Demand {
             rate,
             unbraked: ASSUMED,
+            gentle_above: u64::MAX,
             changed: now,
             bearable: rate.bytes() as f64 * 2.0,
             last_busy: now,
@@ -96,7 +102,7 @@ impl Demand {
     /// `in_force` is the cluster's quota, and since when this node has seen it.
     pub(super) fn next(mut self, now: Moment, disk: &Disk, need: Need, in_force: (Rate, Moment)) -> Option<Demand> {
         let (quota, quota_since) = in_force;
-        let bearable = disk.bearable(self.unbraked);
+        let bearable = self.admitted(disk);
         let written = disk.growth.of_producers(WINDOW);
         self.crawls_since = (quota <= Rate::CRAWL).then(|| self.crawls_since.unwrap_or(now));
         self.bearable = self.bearable.min(bearable);
@@ -125,7 +131,13 @@ impl Demand {
     /// The bytes a second that get through the usual lowest quota, if they are far more than the disk bears.
     pub(super) fn leak(&self, now: Moment, disk: &Disk) -> Option<f64> {
         let leak = disk.growth.leak(now, self.crawls_since?);
-        (leak > disk.bearable(self.unbraked) * 4.0).then_some(leak)
+        (leak > self.admitted(disk) * 4.0).then_some(leak)
+    }
+
+    /// The bytes a second that the producers may write now.
+    fn admitted(&self, disk: &Disk) -> f64 {
+        let gentle = disk.sample.free.saturating_sub(self.gentle_above) as f64 / APPROACH;
+        disk.bearable(self.unbraked).max(gentle.min(self.unbraked / 2.0))
     }
 
     /// `age` is that of `quota`. Counting from there, several nodes lower no faster than one.
@@ -138,7 +150,7 @@ impl Demand {
             let is_due = left < if is_crowd { CROWD_EMERGENCY } else { LEAK_EMERGENCY };
             return Some(if is_due && age >= (left / 10).clamp(STEP, CALM) { half } else { quota });
         }
-        let bearable = disk.bearable(self.unbraked);
+        let bearable = self.admitted(disk);
         // The longer mean alone would still show the time before the last step.
         let written = disk.growth.of_producers(WINDOW).min(disk.growth.of_producers(STEP));
         if written > bearable && disk.lasts_at(written) < EMERGENCY && age >= STEP / 4 {
@@ -152,7 +164,7 @@ impl Demand {
     }
 
     fn higher(&self, now: Moment, disk: &Disk, quota: Rate) -> Rate {
-        let bearable = disk.bearable(self.unbraked);
+        let bearable = self.admitted(disk);
         // Room was made. The number of producers is unknown, so each gets only a part at first.
         let share = Rate::up_to((bearable / 8.0) as u64);
         if bearable > self.bearable * 8.0 && share > self.rate {

@@ -8,7 +8,7 @@ use super::growth::{Cause, Growth};
 use super::trend::Trend;
 
 /// The room above the margin must last this many seconds. Halving a quota ten times takes that long.
-const APPROACH: f64 = 40.0;
+pub(super) const APPROACH: f64 = 40.0;
 /// Unless the disk is nearly full, the brake waits until this many seconds are left.
 const LAST_MINUTE: f64 = 60.0;
 /// Within the margin, the brake waits until this many seconds are left: Kafka checks its retention twice meanwhile.
