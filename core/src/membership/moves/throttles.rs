@@ -12,6 +12,7 @@ use crate::membership::placement::Goal;
 use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::settings::{Alteration, Resource, Settings};
 use crate::model::{BrokerId, MIB};
+use crate::space::catch_up;
 
 use super::batch::Phase;
 use super::{Observed, Transfer};
@@ -158,8 +159,14 @@ pub(super) fn throttles(batch: &[Transfer], observed: &Observed, rate: u64) -> W
 pub(super) fn are_set(wanted: &Wanted, values: &Values) -> bool {
     wanted.iter().all(|((on, key), items)| {
         let present = values.get(on).and_then(|settings| settings.get(key.name()));
-        present.is_some_and(|list| list == ALL || items.iter().all(|item| list.split(',').any(|it| it == item)))
+        let has_items = |list: &String| list == ALL || items.iter().all(|item| list.split(',').any(|it| it == item));
+        present.is_some_and(has_items) || is_of_rescue(*key, present)
     })
+}
+
+/// A rescued broker keeps its own rate. With a higher one, what it has missed would fill its reserve.
+fn is_of_rescue(key: Key, present: Option<&String>) -> bool {
+    key == Key::FollowerRate && present.is_some_and(|rate| catch_up::is_own(rate))
 }
 
 /// Whether a new replica of this move is listed as a throttled follower.
@@ -195,7 +202,7 @@ pub(super) fn claim(saved: &mut Vec<Saved>, wanted: &Wanted, values: &Values) ->
         let fresh = || Saved { on: on.clone(), key: *key, theirs: pieces(present), ours: Vec::new() };
         let mut record = position.map_or_else(fresh, |position| saved[position].clone());
         let value = key.value(items, &record.theirs.concat());
-        if present == Some(&value) {
+        if present == Some(&value) || is_of_rescue(*key, present) {
             continue;
         }
         if !record.ours.contains(&checksum(&value)) {
@@ -230,4 +237,21 @@ pub(super) fn requests(alterations: &[Alteration]) -> impl Iterator<Item = Vec<A
 pub(super) fn is_cordoned(values: &Values, broker: BrokerId) -> bool {
     let cordon = values.get(&Resource::Broker(broker)).and_then(|settings| settings.get(Key::Cordon.name()));
     cordon.is_some_and(|list| !list.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moves_neither_raise_nor_save_the_rate_of_a_rescued_broker() {
+        let broker = Resource::Broker(BrokerId(1));
+        let wanted = Wanted::from([((broker.clone(), Key::FollowerRate), [DEFAULT_THROTTLE.to_string()].into())]);
+        for (rate, stays) in [("1048583", true), ("1048576", false)] {
+            let values = Values::from([(broker.clone(), [(Key::FollowerRate.name().into(), rate.into())].into())]);
+            let mut saved = Vec::new();
+            let alterations = claim(&mut saved, &wanted, &values);
+            assert_eq!([alterations.is_empty(), saved.is_empty(), are_set(&wanted, &values)], [stays; 3], "{rate}");
+        }
+    }
 }
