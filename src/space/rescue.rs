@@ -10,7 +10,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::Duration;
 
 pub(crate) use kafka_node_core::space::rescue::is_full;
 use kafka_node_core::space::rescue::{HALVING, Memory, Others, needs_brake, next_rate};
@@ -24,9 +24,10 @@ use crate::client::kafka::broker::{KafkaError, KafkaErrorKind};
 use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
 use crate::machine::background::spawn;
+use crate::machine::clock::{Clock, unix_seconds};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::as_owner_of;
-use crate::model::{Moment, Role, WaitReason};
+use crate::model::{Role, WaitReason};
 
 use super::quota_store::{self, Via};
 use super::quotas::{Brake, Rate, steps};
@@ -49,8 +50,8 @@ pub(crate) struct Disk {
 #[derive(Default)]
 pub(crate) struct RescueGuard {
     memory: Memory,
-    /// The origin of the moments in `memory`.
-    origin: Option<Instant>,
+    /// For the moments in `memory`.
+    clock: Option<Clock>,
 }
 
 impl Disk {
@@ -88,7 +89,7 @@ impl RescueGuard {
         if file.exists() {
             return None;
         }
-        let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
+        let now = self.clock.get_or_insert_with(Clock::start).now();
         let error = self.memory.admit(now, only_votes, || set_brake(config)).err()?;
         let text = format!("producers would fill {} at once, and the brake is not set yet: {error}", disk.name());
         let remedy = format!(
@@ -145,7 +146,7 @@ pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
     // Otherwise another node has taken this step.
     let is_due = Brake::of(&quotas) == before;
     if is_due {
-        let steps = steps(&quotas, Brake::On(rate), UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
+        let steps = steps(&quotas, Brake::On(rate), unix_seconds());
         quota_store::write(config, Via::Quorum, &steps, deadline).await?;
     }
     if is_due && rate <= Rate::CRAWL {

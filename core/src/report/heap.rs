@@ -63,7 +63,8 @@ impl HeapWatch {
 }
 
 fn warning(role: Role, used: u64, max: u64) -> Shortage {
-    let (used, max) = (size(used), size(max));
+    let used = size(used);
+    let max = size(max);
     Shortage::new(
         Shortage::HEAP_FULL,
         format!("the heap of {role} stays nearly full after garbage collections: at least {used} of {max}"),

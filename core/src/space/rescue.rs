@@ -12,7 +12,7 @@ use super::reserve::{self, Found, Room, SPARE_INODES};
 pub const HALVING: Duration = super::demand::STEP;
 /// A client that sends ten times as much to one broker pauses for less than two minutes.
 const FIRST_QUOTA: u64 = 8 * MIB;
-/// How long a brake counts as set after the JVM that only voted is told to stop. The quorum may be gone without it.
+/// How long a brake counts as set after the stop of the JVM that only voted. The quorum may be gone without it.
 const CLEARANCE: Duration = Duration::from_secs(300);
 /// The reason of a wait changes at most this often, because the journal gets each new one.
 const SAME_REASON: Duration = Duration::from_secs(20);

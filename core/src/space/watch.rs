@@ -358,7 +358,9 @@ impl Watch {
             let Some(demand) = demand else { continue };
             if !self.may_brake_for(now, watched) {
                 shortages.extend(quota.is_none().then(|| warnings::switched_off(disk)));
-            } else if let Some(failure) = self.failure.as_ref().filter(|_| quota.is_none_or(|it| it > demand.rate)) {
+            } else if let Some(failure) = &self.failure
+                && quota.is_none_or(|it| it > demand.rate)
+            {
                 shortages.push(warnings::failed(disk, failure));
             } else if let Some(leak) = demand.leak(now, disk) {
                 shortages.push(warnings::leaks(disk, leak, &self.quotas.unheld));

@@ -62,7 +62,8 @@ impl UnderMinIsr {
 
     /// `None` instead of 0 while a minimum is unknown.
     pub(super) fn count(&self) -> Option<u32> {
-        let (mut count, mut is_complete) = (0, true);
+        let mut count = 0;
+        let mut is_complete = true;
         for (topic, sizes) in &self.shrunk {
             match self.minimums.get(topic) {
                 Some(minimum) => count += sizes.iter().map(|size| u32::from(size < minimum)).sum::<u32>(),
