@@ -156,7 +156,9 @@ impl Demand {
         if written > bearable && disk.lasts_at(written) < EMERGENCY && age >= STEP / 4 {
             return Some(Rate::up_to(quota.bytes() / 4).max(Rate::CRAWL));
         }
-        let is_too_high = written > bearable * 1.25 || quota.bytes() as f64 > bearable * 2.0;
+        // Producers that pause send in bursts. While there is time, one burst is no reason for another step.
+        let is_burst = bearable > disk.bearable(self.unbraked) && disk.growth.of_producers(WINDOW * 3) < bearable;
+        let is_too_high = (written > bearable * 1.25 && !is_burst) || quota.bytes() as f64 > bearable * 2.0;
         // On an overloaded cluster a look takes several steps' time.
         let is_late = age >= STEP * 2 && written > bearable * 2.0;
         let next = if is_late { Rate::up_to(quota.bytes() / 4).max(Rate::CRAWL) } else { half };
