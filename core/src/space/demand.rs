@@ -29,6 +29,8 @@ pub(super) const CALM: Duration = Duration::from_secs(80);
 const SPARE_FOR: Duration = Duration::from_secs(30);
 /// The quota begins no higher, in bytes a second, unless this disk alone gets more.
 const HIGHEST_START: f64 = (64 * MIB) as f64;
+/// A few producers leak this much in twenty minutes, so a gentle brake leaves it alone.
+const LEAK_ROOM: u64 = 128 * MIB;
 /// What the producers would write, for a supervisor that has not seen it. It only matters for the margin of a tiny disk.
 const ASSUMED: f64 = (4 * MIB) as f64;
 
@@ -70,7 +72,8 @@ impl Demand {
         let halvings = (spare_time.as_secs_f64() / (STEP * 4).as_secs_f64()).min(20.0);
         let first = (inflow / 2.0 * halvings.exp2()).min(HIGHEST_START).max(inflow / 2.0);
         let rate = Rate::up_to(first as u64).max(Rate::CRAWL);
-        let gentle_above = (disk.sample.free / 3).max((inflow * APPROACH * 0.75) as u64);
+        let for_leaks = if disk.is_released() { u64::MAX } else { disk.last_room().min(LEAK_ROOM) };
+        let gentle_above = (disk.sample.free / 3).max((inflow * APPROACH * 0.75) as u64).max(for_leaks);
         let demand = Demand { unbraked: inflow, gentle_above, ..Demand::at(now, rate) };
         Some(Demand { bearable: demand.admitted(disk), ..demand })
     }
