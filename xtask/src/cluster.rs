@@ -330,6 +330,11 @@ impl Status {
         self.ready() && self.service("kafka")["readiness"] == "in-sync" && serves("zookeeper") && serves("controller")
     }
 
+    /// Returns `true` while the watchdog keeps the broker stopped because of a slow disk.
+    pub fn is_taken_out(&self) -> bool {
+        self.0["waiting_for"].as_array().is_some_and(|waits| waits.iter().any(|wait| wait["code"] == "taken-out"))
+    }
+
     /// The status of `kafka`, `zookeeper` or `controller`.
     pub fn service(&self, name: &str) -> &Value {
         &self.0["services"][name]

@@ -326,6 +326,7 @@ pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansi
 pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 /// A client with librdkafka.
 pub const KCAT: Program = ("kcat", "kcat", "kcat");
+pub const MKFS_EXT4: Program = ("mkfs.ext4", "e2fsprogs", "e2fsprogs");
 pub const QEMU: Program = ("/usr/bin/qemu-aarch64", "qemu-user", "qemu-user");
 /// Only Debian and Ubuntu have this package.
 pub const ARM64_LIBC: Program =

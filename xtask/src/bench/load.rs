@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::stock::Stock;
 use super::{Figures, line, sum_up};
@@ -104,7 +104,12 @@ fn with_kafka_node(
     let spec = ClusterSpec { addresses: &ADDRESS, heaps: (heap, heap), properties: &[], more: "" };
     let mut cluster = Cluster::start(dir, binary, server, &spec)?;
     let jvm = cluster.await_ready().and_then(|()| cluster.statuses()?[0].jvms().next().context("find the JVM"));
-    let measured = jvm.and_then(|pid| measure(tools, pid));
+    let measured = jvm.and_then(|pid| {
+        let reached = measure(tools, pid);
+        let status = &cluster.statuses()?[0];
+        ensure!(status.pid("kafka") == Some(pid), "the broker was taken out or has exited: {}", status.line());
+        reached
+    });
     cluster.stop_after(task, measured)
 }
 

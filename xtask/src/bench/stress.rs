@@ -8,10 +8,12 @@
 mod dead_disk;
 mod disk;
 mod full_disks;
+mod java_clients;
 mod machines;
 mod nodes;
 mod outages;
 mod restarts;
+mod sick_disk;
 mod situations;
 mod table;
 mod tls;
@@ -42,7 +44,7 @@ const PROGRAMS: [fetch::Program; 9] = [
     ("nsenter", "util-linux", "util-linux"),
     ("fsfreeze", "util-linux", "util-linux"),
     ("mount", "mount", "util-linux"),
-    ("mkfs.ext4", "e2fsprogs", "e2fsprogs"),
+    fetch::MKFS_EXT4,
     ("openssl", "openssl", "openssl"),
     ("systemctl", "systemd", "systemd"),
 ];

@@ -79,7 +79,8 @@ impl Disk {
             let has_io = files::read(&controllers)?.split_whitespace().any(|name| name == "io");
             ensure!(has_io, "a slow disk needs the controller io: echo +io >{}", controllers.display());
         }
-        let cgroup = self.cgroup.insert(top.join(format!("kafka-node-stress-{}", std::process::id())));
+        let name = format!("kafka-node-stress-{}-{}", std::process::id(), fs::metadata(&self.mount)?.dev());
+        let cgroup = self.cgroup.insert(top.join(name));
         files::make_dir(&cgroup)?;
         pids.iter().try_for_each(|pid| files::write(cgroup.join("cgroup.procs"), pid.to_string()))?;
         self.limit(Some(writes))

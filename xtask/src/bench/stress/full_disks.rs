@@ -1,19 +1,16 @@
 //! Two producers fill the disks of all brokers. Then the disks get room, as if an operator had enlarged them: a shorter
 //! retention would need a running broker.
 
-use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::machines::{ADDRESSES, NAMES};
+use super::java_clients::JavaClients;
+use super::machines::NAMES;
 use super::trial::Trial;
 use crate::cluster::HEALTHY_LIMIT;
 use crate::files;
-use crate::process;
 use crate::task::seconds;
 
 /// The producers of `Flood.java`, and the bytes that they offer together in a second.
@@ -27,7 +24,8 @@ pub fn all_disks_fill(trial: &mut Trial<'_, '_>) -> Result<()> {
     (trial.is_final, trial.stops_nodes) = (true, true);
     trial.kill_producer();
     let brokers = (0..NAMES.len()).map(|n| trial.nodes.broker(n)).collect::<Result<Vec<_>>>()?;
-    let mut flood = Flood::start(trial)?;
+    let mut flood = JavaClients::spawn(trial, include_str!("Flood.java"), &["/dev/null"])?;
+    flood.ask("start")?;
     let works = |figures: Value| figures["rounds"] != 0 && PRODUCERS.iter().all(|it| figures[it]["at_speed"] == true);
     let has_begun = trial.until(HEALTHY_LIMIT, |_| flood.figures().map(works))?;
     ensure!(has_begun, "the clients did not reach their speed: {}", flood.figures()?);
@@ -63,46 +61,4 @@ pub fn all_disks_fill(trial: &mut Trial<'_, '_>) -> Result<()> {
         trial.notes.push(format!("{producer}: {failed} failed sends, {speed} after there is room"));
     }
     Ok(())
-}
-
-/// `Flood.java`, with the Java client of the brokers' release.
-struct Flood {
-    child: Child,
-    replies: BufReader<ChildStdout>,
-    log: PathBuf,
-}
-
-impl Flood {
-    fn start(trial: &Trial<'_, '_>) -> Result<Self> {
-        let [source, log] = ["Flood.java", "flood.log"].map(|name| trial.nodes.dir.join(name));
-        files::write(&source, include_str!("Flood.java"))?;
-        let mut java = Command::new(trial.servers.java("java"));
-        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(trial.servers.kafka_home.join("libs/*"));
-        java.arg(source).arg(ADDRESSES.map(|address| format!("{address}:9092")).join(",")).arg("/dev/null");
-        java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(files::append(&log)?);
-        let mut child = java.spawn().context("run Java")?;
-        let replies = BufReader::new(child.stdout.take().context("open a pipe")?);
-        let mut flood = Self { child, replies, log };
-        flood.ask("start")?;
-        Ok(flood)
-    }
-
-    fn figures(&mut self) -> Result<Value> {
-        Ok(serde_json::from_str(&self.ask("figures")?)?)
-    }
-
-    fn ask(&mut self, command: &str) -> Result<String> {
-        let mut reply = String::new();
-        let sent = writeln!(self.child.stdin.as_ref().context("open a pipe")?, "{command}");
-        self.replies.read_line(&mut reply)?;
-        ensure!(sent.is_ok() && !reply.is_empty(), "the clients exited\n{}", process::last_lines(&self.log, 0, 20));
-        Ok(reply)
-    }
-}
-
-impl Drop for Flood {
-    fn drop(&mut self) {
-        // `wait` closes stdin first.
-        let _ = self.child.wait();
-    }
 }

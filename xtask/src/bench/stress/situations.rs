@@ -15,6 +15,7 @@ use super::machines::{self, ADDRESSES, NAMES};
 use super::nodes::{Layout, MAX_CONNECTIONS};
 use super::outages::{cut_link, dead_leader, dead_machine};
 use super::restarts::{certificate, dead_name, full_disk, hung_stop, late_secret, member_disk, spinning_stop};
+use super::sick_disk::sick_disk;
 use super::trial::Trial;
 use crate::cluster::wire::{self, requests};
 use crate::cluster::{HEALTHY_LIMIT, Variant};
@@ -63,7 +64,7 @@ const STOP: (u64, u64) = (130, 115);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 22] = [
+pub const SITUATIONS: [Situation; 23] = [
     // It is first because it needs a new cluster: every producer counts from 0, so older records would hide a loss.
     situation("dead-disk", "a power cut kills one disk, whose broker is up first", BOTH, (180, 120), dead_disk),
     situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
@@ -88,6 +89,8 @@ pub const SITUATIONS: [Situation; 22] = [
     outage("cut-link", "one node has no link to the active controller's", KRAFT, (6, 6), cut_link),
     outage("dead-leader", "the active controller's machine vanishes", KRAFT, (25, 20), dead_leader),
     situation("all-disks-fill", "all disks fill", BOTH, (180, 120), all_disks_fill),
+    // It follows a final situation, so the watchdog has its whole budget.
+    situation("sick-disk", "a disk with 5 writes a second, under three replicas", BOTH, (60, 45), sick_disk),
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
     situation("certificate", "starts after ZooKeeper got a key of P-521", TLS, START, certificate),

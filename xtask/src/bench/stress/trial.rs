@@ -57,6 +57,8 @@ pub struct Trial<'a, 'n> {
     /// All JVMs that have run since the situation began, and the time of the last search.
     jvms: BTreeSet<Jvm>,
     searched: Instant,
+    /// The nodes whose watchdog has taken out their broker.
+    taken_out: BTreeSet<usize>,
 }
 
 /// Returns the result, and whether the cluster is healthy again.
@@ -84,6 +86,7 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
         metadata,
         leader_changes: 0,
         searched: Instant::now(),
+        taken_out: BTreeSet::new(),
     };
     let before = trial.jvms.clone();
     (situation.act)(&mut trial)?;
@@ -149,6 +152,10 @@ impl Trial<'_, '_> {
         [1, 2].map(|step| (self.witness + step) % NAMES.len())
     }
 
+    pub fn is_in_sync(&self) -> bool {
+        self.metadata.all_in_sync()
+    }
+
     pub fn partitions_not_led_by(&self, n: usize) -> Vec<usize> {
         let others = self.metadata.partitions.iter().filter(|it| usize::try_from(it.leader) != Ok(n + 1));
         others.map(|partition| partition.id).collect()
@@ -203,8 +210,7 @@ impl Trial<'_, '_> {
             self.load.read()?;
         }
         if self.searched.elapsed() >= JVM_INTERVAL {
-            self.jvms.extend(self.nodes.jvms());
-            self.searched = Instant::now();
+            self.search_jvms()?;
         }
         self.own_connections += 1;
         let seen = wire::metadata(ADDRESSES[self.witness], Some(TOPIC));
@@ -213,6 +219,24 @@ impl Trial<'_, '_> {
         let pairs = self.metadata.partitions.iter().zip(&seen.partitions);
         self.leader_changes += pairs.map(|(old, new)| u64::from(old.leader != new.leader)).sum::<u64>();
         self.metadata = seen;
+        Ok(())
+    }
+
+    /// Only a node without a broker is asked for its status, so a healthy cluster gets no further load.
+    fn search_jvms(&mut self) -> Result<()> {
+        let running = self.nodes.jvms();
+        for (n, name) in NAMES.iter().enumerate() {
+            let has_broker = running.iter().any(|jvm| jvm.node == n && jvm.is_broker);
+            if has_broker || self.taken_out.contains(&n) {
+                continue;
+            }
+            if self.nodes.status(n)?.is_some_and(|status| status.is_taken_out()) {
+                self.taken_out.insert(n);
+                self.notes.push(format!("the broker of {name} was taken out"));
+            }
+        }
+        self.jvms.extend(running);
+        self.searched = Instant::now();
         Ok(())
     }
 

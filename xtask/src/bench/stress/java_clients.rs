@@ -1,0 +1,53 @@
+//! The own clients of a situation: a Java program that prints one line for each command.
+
+use std::io::{BufRead, BufReader, Write};
+use std::path::PathBuf;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::machines::ADDRESSES;
+use super::trial::Trial;
+use crate::files;
+use crate::process;
+
+pub struct JavaClients {
+    child: Child,
+    replies: BufReader<ChildStdout>,
+    log: PathBuf,
+}
+
+impl JavaClients {
+    /// Runs `program` with the client of the brokers' release. Its arguments are the brokers, and `more`.
+    pub fn spawn(trial: &Trial<'_, '_>, program: &str, more: &[&str]) -> Result<Self> {
+        let [source, log] = ["Clients.java", "clients.log"].map(|name| trial.nodes.dir.join(name));
+        files::write(&source, program)?;
+        let mut java = Command::new(trial.servers.java("java"));
+        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(trial.servers.kafka_home.join("libs/*"));
+        java.arg(source).arg(ADDRESSES.map(|address| format!("{address}:9092")).join(",")).args(more);
+        java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(files::append(&log)?);
+        let mut child = java.spawn().context("run Java")?;
+        let replies = BufReader::new(child.stdout.take().context("open a pipe")?);
+        Ok(Self { child, replies, log })
+    }
+
+    pub fn figures(&mut self) -> Result<Value> {
+        Ok(serde_json::from_str(&self.ask("figures")?)?)
+    }
+
+    pub fn ask(&mut self, command: &str) -> Result<String> {
+        let mut reply = String::new();
+        let sent = writeln!(self.child.stdin.as_ref().context("open a pipe")?, "{command}");
+        self.replies.read_line(&mut reply)?;
+        ensure!(sent.is_ok() && !reply.is_empty(), "the clients exited\n{}", process::last_lines(&self.log, 0, 20));
+        Ok(reply)
+    }
+}
+
+impl Drop for JavaClients {
+    fn drop(&mut self) {
+        // `wait` closes stdin first.
+        let _ = self.child.wait();
+    }
+}
