@@ -13,8 +13,9 @@ use nix::fcntl::posix_fallocate;
 use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 
-use self::flood::{Flood, PRODUCERS, TOPIC};
+use self::flood::{PRODUCERS, TOPIC};
 use super::combined;
+use super::java_clients::JavaClients;
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of};
 use crate::cluster::claims::say;
@@ -72,7 +73,7 @@ mod variants {
 /// `member` is the section of a quorum member that has its own JVM. It shares the broker's disk.
 fn fill_twice(bed: Bed, member: Option<&str>) {
     let disks = Disks::mount(&bed, member);
-    let mut story = Story { flood: Flood::new(&bed), bed, disks, brokers: None, begun: Instant::now() };
+    let mut story = Story { flood: flood::spawn(&bed), bed, disks, brokers: None, begun: Instant::now() };
     story.bed.start_all();
     story.brokers = Some(story.pids());
     for quota in OWN_QUOTAS {
@@ -163,7 +164,7 @@ fn has_reserve(status: &Value) -> bool {
 
 /// The fields are dropped in this order: clients, nodes, disks.
 struct Story {
-    flood: Flood,
+    flood: JavaClients,
     bed: Bed,
     disks: Disks,
     /// The pids of the brokers while none may exit.

@@ -1,0 +1,192 @@
+//! One broker slows all writes. The other nodes name it with the cause. If that is its disk, the watchdog takes it out
+//! until the disk is fast again, or the cluster needs the broker.
+
+mod causes;
+mod cgroup;
+mod disk;
+mod network;
+mod story;
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use self::disk::Disk;
+use self::story::{Story, Topic};
+use super::combined;
+use super::securing::clients::java;
+use crate::budget;
+use crate::cluster::bed::{Bed, waits_for};
+
+const NODES: [usize; 3] = [1, 2, 3];
+/// More than the watchdog takes to act on a disk that it has named.
+const HOLD: Duration = Duration::from_secs(15);
+
+#[test]
+fn a_broker_with_a_slow_disk_is_named_taken_out_and_returns() {
+    budget::take(4, 180);
+    let cluster = Cluster::start(default_bed("127.0.241"));
+    let story = &cluster.story;
+    let healthy = story.active_controller();
+    let sick = next(healthy);
+    story.run(sick, "watchdog off --because test");
+    cluster.slow_down(sick);
+    story.until_named(healthy, "why", sick, "disk-slow");
+    let named = Instant::now();
+    story.until_named(healthy, "status --cluster", sick, "disk-slow");
+    story.until("no broker was stopped", || named.elapsed() >= HOLD);
+
+    story.allow_exit(sick);
+    story.run(sick, "watchdog on");
+    cluster.until_taken_out(sick);
+    cluster.heal(&[sick]);
+    story.assert_no_send_failed();
+}
+
+mod variants {
+    use super::*;
+    use crate::cluster::JAVA_11;
+
+    /// Writes a second that are too few for the producer. With 5, a controller does not respond in time to vote.
+    const WRITES_FOR_A_QUORUM: u64 = 20;
+
+    #[test]
+    fn combined_nodes_take_out_the_active_controller_and_a_broker_that_does_not_sync() {
+        budget::take(4, 300);
+        take_out_two_in_turn(default_bed("127.0.242"));
+    }
+
+    #[test]
+    fn nodes_with_zookeeper_take_out_the_active_controller_and_a_broker_that_does_not_sync() {
+        budget::take(6, 300);
+        take_out_two_in_turn(Bed::new("127.0.243", 3, JAVA_11, ""));
+    }
+
+    #[test]
+    fn a_slow_broker_stays_if_all_are_slow_and_returns_if_another_dies() {
+        budget::take(4, 360);
+        let mut cluster = Cluster::start(default_bed("127.0.244"));
+        for disk in &cluster.disks {
+            disk.flush();
+            disk.limit_writes(WRITES_FOR_A_QUORUM);
+        }
+        cluster.story.until_printed(1, "why", &["cluster-overloaded"]);
+        let named = Instant::now();
+        cluster.story.until("no broker was stopped", || named.elapsed() >= 2 * HOLD);
+        cluster.heal(&NODES);
+
+        let survivor = cluster.story.active_controller();
+        let sick = next(survivor);
+        cluster.take_out(sick);
+        cluster.story.kill(next(sick));
+        let story = &cluster.story;
+        story.until("the slow broker runs again", || story.pid(sick).is_some());
+        story.forbid_exit(sick);
+        cluster.disks[sick - 1].limit_writes(WRITES_FOR_A_QUORUM);
+        story.until("the slow broker is in sync", || story.all_isrs(survivor, |isr| isr.contains(&sick)));
+        let written = story.figure("written");
+        story.until("writes succeed", || story.figure("written") > written);
+    }
+
+    #[test]
+    fn the_other_causes_are_named_and_stop_no_broker() {
+        // It runs alone: the load of other tests would starve all three nodes.
+        budget::take(usize::MAX, 240);
+        causes::provoke_each();
+    }
+
+    /// A second removal of the same node would last ten minutes.
+    fn take_out_two_in_turn(bed: Bed) {
+        let mut cluster = Cluster::start(bed);
+        let first = cluster.story.active_controller();
+        cluster.take_out(first);
+        cluster.heal(&[first]);
+        cluster.story.assert_no_send_failed();
+
+        cluster.story.change_topic(java(), Topic::Cached);
+        let controller = cluster.story.active_controller();
+        let second = NODES.into_iter().find(|n| ![first, controller].contains(n)).expect("a third node");
+        cluster.take_out(second);
+        cluster.heal(&[second]);
+        cluster.story.assert_no_send_failed();
+    }
+}
+
+/// Three nodes on loop devices, under load.
+struct Cluster {
+    story: Story,
+    disks: [Disk; 3],
+    _mounts: tempfile::TempDir,
+}
+
+impl Cluster {
+    fn start(mut bed: Bed) -> Cluster {
+        let mounts = tempfile::Builder::new().prefix("kafka-node-disks-").tempdir().expect("a directory");
+        let disks = NODES.map(|n| Disk::mount(mounts.path().join(format!("kafkanode{n}"))));
+        let text = format!("kafka.log_dirs = ['{}/{{node}}/kafka']\n", mounts.path().display());
+        fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
+        fs::write(bed.config().with_file_name("conf.d/loop.toml"), text).expect("a drop-in");
+        for n in NODES {
+            bed.start(n);
+            disks[n - 1].add_writer(bed.supervisor(n));
+        }
+        Cluster { story: Story::begin(bed, java(), Topic::Synced), disks, _mounts: mounts }
+    }
+
+    fn slow_down(&self, n: usize) {
+        self.disks[n - 1].flush();
+        match self.story.topic {
+            Topic::Synced => self.disks[n - 1].limit_writes(5),
+            Topic::Cached => self.disks[n - 1].limit_bytes(600_000),
+        }
+        self.story.print(&format!("the disk of kafkanode{n} is slow"));
+    }
+
+    fn take_out(&self, sick: usize) {
+        self.story.allow_exit(sick);
+        self.slow_down(sick);
+        let fault = Instant::now();
+        self.until_taken_out(sick);
+        let punctual = Duration::from_millis(self.story.figure("punctual_ms"));
+        println!("the latency was back {:.0?} after the fault", fault.elapsed().saturating_sub(punctual));
+    }
+
+    fn until_taken_out(&self, sick: usize) {
+        let story = &self.story;
+        story.until("the broker is taken out", || waits_for(&story.bed.status(sick), "taken-out"));
+        story.until("it is in no ISR", || story.all_isrs(next(sick), |isr| !isr.contains(&sick)));
+        story.until("its JVM has exited", || story.pid(sick).is_none());
+        story.until_printed(sick, "why", &["taken-out"]);
+        story.until_punctual();
+        assert_eq!(story.pid(sick), None, "the broker has returned to a slow disk\n{}", story.diagnostics());
+    }
+
+    fn heal(&self, nodes: &[usize]) {
+        nodes.iter().for_each(|n| self.disks[n - 1].heal().expect("no limits"));
+        self.story.print("the disks are fast");
+        self.story.until_healthy();
+        self.story.until("all replicas are in sync", || self.story.all_isrs(next(nodes[0]), |isr| isr.len() == 3));
+        nodes.iter().for_each(|n| self.story.forbid_exit(*n));
+    }
+}
+
+impl Drop for Cluster {
+    /// The nodes would take minutes to stop on slow disks.
+    fn drop(&mut self) {
+        self.disks.iter().for_each(|disk| drop(disk.heal()));
+    }
+}
+
+fn default_bed(net: &str) -> Bed {
+    combined::bed(net, "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true")
+}
+
+fn next(n: usize) -> usize {
+    n % NODES.len() + 1
+}
+
+#[track_caller]
+fn run(command: &mut Command) {
+    let output = command.output();
+    assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{command:?} needs root: {output:?}");
+}
