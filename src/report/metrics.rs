@@ -15,7 +15,7 @@ use prometheus_client::registry::Registry;
 
 use crate::logs::REPEATED;
 use crate::machine::clock::from_rfc3339;
-use crate::model::{DiskUse, MoveProgress, Reserve, WatchdogOff};
+use crate::model::{DiskUse, MoveProgress, Reserve, ResourceUse, WatchdogOff};
 
 use super::figures::{BOUNDS, CertificateFigures, JvmFigures, ProcessFigures, Tally};
 use super::status::StatusReport;
@@ -47,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 61] = [
+pub static METRICS: [Metric; 68] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -260,10 +260,47 @@ pub static METRICS: [Metric; 61] = [
             Reserve::Missing | Reserve::Released(_) => Some(0),
         })
     }),
-    gauge("kafka_node_shortage", "1 for each warning about a disk, a heap or the brake, by code", |report| {
-        let codes = BTreeSet::from_iter(report.shortages.iter().map(|it| it.code.as_str()));
-        codes.into_iter().map(|code| (labels(&[("shortage", code)]), 1.0)).collect()
+    gauge(
+        "kafka_node_machine_network_in_bytes_per_second",
+        "What the whole machine receives, with replication and other programs",
+        |report| resources(report, |it| Some(it.network_in? as f64)),
+    ),
+    gauge(
+        "kafka_node_machine_network_out_bytes_per_second",
+        "What the whole machine sends, with replication and other programs",
+        |report| resources(report, |it| Some(it.network_out? as f64)),
+    ),
+    gauge("kafka_node_machine_cpu_percent", "Share of the machine's cores that any program uses", |report| {
+        resources(report, |it| it.cpu_percent.map(f64::from))
     }),
+    gauge(
+        "kafka_node_jvm_disk_read_bytes_per_second",
+        "What the broker, or else the quorum member, reads from disks; without the page cache",
+        |report| resources(report, |it| Some(it.disk_read? as f64)),
+    ),
+    gauge(
+        "kafka_node_jvm_disk_written_bytes_per_second",
+        "What the broker, or else the quorum member, writes to disks",
+        |report| resources(report, |it| Some(it.disk_written? as f64)),
+    ),
+    gauge(
+        "kafka_node_disk_write_latency_seconds",
+        "Time of a write on the slowest disk of the broker, or else of the quorum member",
+        |report| resources(report, |it| Some(it.disk_write_micros? as f64 / 1e6)),
+    ),
+    gauge(
+        "kafka_node_broker_disk_wait_percent",
+        "Share of the time in which a request handler or replica fetcher waits for a disk; absent unless a disk is slow",
+        |report| resources(report, |it| it.disk_wait_percent.map(f64::from)),
+    ),
+    gauge(
+        "kafka_node_shortage",
+        "1 for each warning that a resource runs out or is slow, or about the brake, by code",
+        |report| {
+            let codes = BTreeSet::from_iter(report.shortages.iter().map(|it| it.code.as_str()));
+            codes.into_iter().map(|code| (labels(&[("shortage", code)]), 1.0)).collect()
+        },
+    ),
     gauge(
         "kafka_node_brake_bytes_per_second",
         "What each client may send to each broker while the brake is on",
@@ -363,6 +400,10 @@ fn partitions(report: &StatusReport, read: fn(&crate::model::Partitions) -> u32)
 fn space(report: &StatusReport, read: fn(&DiskUse) -> Option<u64>) -> Vec<Sample> {
     let sample = |disk: &DiskUse| Some((labels(&[("path", disk.paths.first()?)]), read(disk)? as f64));
     report.figures.space.iter().filter_map(sample).collect()
+}
+
+fn resources(report: &StatusReport, read: fn(&ResourceUse) -> Option<f64>) -> Vec<Sample> {
+    report.figures.resources.iter().filter_map(read).flat_map(unlabelled).collect()
 }
 
 fn processes(report: &StatusReport, read: fn(&ProcessFigures) -> f64) -> Vec<Sample> {
@@ -481,6 +522,15 @@ mod tests {
             assert_eq!(text.matches(series).count(), 1, "{series}\n{text}");
         }
         assert!(!text.contains("kafka_node_brake"), "{text}");
+    }
+
+    #[test]
+    fn a_resource_that_is_not_measured_has_no_series() {
+        let mut report = report("x");
+        report.figures.resources = Some(ResourceUse { disk_write_micros: Some(2500), ..ResourceUse::default() });
+        let text = render(report);
+        assert!(text.contains("\nkafka_node_disk_write_latency_seconds 0.0025\n"), "{text}");
+        assert!(!text.contains("kafka_node_machine"), "{text}");
     }
 
     proptest! {
