@@ -30,6 +30,7 @@ use crate::machine::node_lock::{StartError, remove_file};
 use crate::model::released_texts;
 use crate::model::{SafetyOutcome, SwitchChange};
 
+use super::hour::LastHour;
 use super::status::StatusReport;
 use super::watchdog::WatchdogReport;
 
@@ -59,6 +60,8 @@ pub enum ControlRequest {
     Status(oneshot::Sender<StatusReport>),
     /// The same report for the metrics. They also need to know whether this node is safe to stop.
     Metrics(oneshot::Sender<StatusReport>),
+    /// The values for the graphs of the page.
+    LastHour(oneshot::Sender<LastHour>),
     /// Stop the node and keep it stopped.
     Stop { now: bool, uid: u32, answer: oneshot::Sender<()> },
     /// Whether the machine may reboot now. If so, the node holds the cluster's maintenance lock for the reboot.
@@ -529,6 +532,7 @@ mod tests {
                         | ControlRequest::Rescue(answer)
                         | ControlRequest::ReadDocuments(answer) => drop(answer),
                         ControlRequest::Status(sender) | ControlRequest::Metrics(sender) => drop(sender),
+                        ControlRequest::LastHour(answer) => drop(answer),
                         ControlRequest::Watchdog(_, answer) => drop(answer),
                         ControlRequest::Reboot(answer) => drop(answer.send(SafetyOutcome::Allowed(Vec::new()))),
                         // The two kinds of stop differ in whether the client receives an answer.

@@ -160,10 +160,11 @@ async fn answer(request: &Request<Incoming>, sources: &Sources) -> Response<Stri
         _ => {
             let state_dir: PathBuf = report.node.state_dir.clone();
             let entries = spawn_blocking(move || history::read(&state_dir).unwrap_or_default().entries);
-            let (entries, cluster) = tokio::join!(entries, sources.cluster.latest());
+            let hour = send_to_loop(&sources.requests, TALK_LIMIT, ControlRequest::LastHour);
+            let (entries, cluster, hour) = tokio::join!(entries, sources.cluster.latest(), hour);
             let episodes = timeline::episodes(&entries.unwrap_or_default());
             let started = episodes.iter().rfind(|episode| episode.kind == "start");
-            let page = page::render(&report, cluster.as_ref(), started);
+            let page = page::render(&report, cluster.as_ref(), started, &hour.unwrap_or_default());
             let mut response = reply(StatusCode::OK, "text/html; charset=utf-8", page);
             response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(page::POLICY));
             response

@@ -1,12 +1,15 @@
-//! The web page: the state of the cluster first, then this node, with a chart of its last start. `http` serves it at
-//! `/`. Pure.
+//! The web page: the state of the cluster first, then this node, with its last hour and its last start. `http` serves
+//! it at `/`. Pure.
 //!
 //! Its script replaces what has changed; without scripts the browser loads the page again. It needs no other server and
-//! changes nothing. `kafka-node status --json` and `kafka-node status --cluster --json` contain the same facts.
+//! changes nothing. `kafka-node status --json` and `kafka-node status --cluster --json` contain the same facts, except
+//! for the last hour.
 
+mod graphs;
 mod html;
 mod overview;
 mod progress;
+mod resources;
 
 use std::time::Duration;
 
@@ -14,6 +17,7 @@ use crate::model::{Span, since_1970, size};
 
 use super::cluster::ClusterRead;
 use super::figures::{DiskFigures, ProcessFigures};
+use super::hour::LastHour;
 use super::status::StatusReport;
 use super::timeline::{Timeline, seconds};
 use html::Html;
@@ -26,7 +30,12 @@ pub const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'se
 const EVENTS: usize = 12;
 
 /// `cluster` is `None` before the first read. `started` is the last start of the node, if the history contains one.
-pub fn render(report: &StatusReport, cluster: Option<&ClusterRead>, started: Option<&Timeline>) -> String {
+pub fn render(
+    report: &StatusReport,
+    cluster: Option<&ClusterRead>,
+    started: Option<&Timeline>,
+    hour: &LastHour,
+) -> String {
     let overview = overview::Overview::new(report, cluster);
     let (mut html, name) = (Html::default(), &report.node.name);
     html.tag("<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width,initial-scale=1\"><title>")
@@ -38,7 +47,8 @@ pub fn render(report: &StatusReport, cluster: Option<&ClusterRead>, started: Opt
         .text(name)
         .tag("\">\n");
     overview.render(&mut html);
-    this_node(&mut html, report);
+    resources::render(&mut html, report, cluster);
+    this_node(&mut html, report, hour);
     html.tag("<div class=\"cards\">");
     if let Some(started) = started {
         let title = format!("{} ago, took {}", ago(&started.at, &report.figures.at), seconds(started.length));
@@ -65,14 +75,12 @@ pub fn render(report: &StatusReport, cluster: Option<&ClusterRead>, started: Opt
     html.finish()
 }
 
-fn this_node(html: &mut Html, report: &StatusReport) {
+fn this_node(html: &mut Html, report: &StatusReport, hour: &LastHour) {
     let (node, age) = (&report.node, |at: &str| ago(at, &report.figures.at));
     html.tag("<h2>This node: ").text(&node.name).tag("</h2>\n<p id=\"status\">").text(&node.status);
-    html.tag(" <small>for ")
-        .text(age(&node.since))
-        .tag(", since ")
-        .text(&node.since)
-        .tag("</small></p>\n<div class=\"cards\">");
+    html.tag(" <small>for ").text(age(&node.since)).tag(", since ").text(&node.since).tag("</small></p>\n");
+    graphs::render(html, report, hour);
+    html.tag("<div class=\"cards services\">");
     table(html, "Services", &["Service", "State", "For", "Restarts", "Memory", "Heap"], 4, services(report, age));
     if let Some(partitions) = &report.figures.partitions {
         let counts = [partitions.replicas, partitions.behind, partitions.leads, partitions.preferred]

@@ -25,6 +25,7 @@ use crate::plan::Plan;
 use crate::report::ask::{Control, ControlRequest};
 use crate::report::figures::{LogFigures, Tally, TroubleFigures};
 use crate::report::history::{self, History, entry_of};
+use crate::report::hour::LastHour;
 use crate::report::http;
 use crate::report::losses::RecentLosses;
 use crate::report::status::{EventReport, NodeReport, StatusReport, TroubleReport, Waits};
@@ -63,6 +64,7 @@ pub struct Reporter {
     /// Accepts losses of records from any thread.
     pub losses: Losses,
     recent_losses: RecentLosses,
+    pub(super) hour: LastHour,
 }
 
 impl Reporter {
@@ -116,6 +118,7 @@ impl Reporter {
             happened: BTreeMap::new(),
             troubles: Troubles::default(),
             losses: Losses::default(),
+            hour: LastHour::default(),
         })
     }
 

@@ -79,7 +79,7 @@ pub use port_clients::{Accepted, PortClient, PortClients};
 pub use reason::{Drain, WaitReason};
 pub use resources::{ResourceUse, SlowDisk};
 pub use shortage::{BrakeFacts, DiskUse, Reserve, Shortage};
-pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, size};
+pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, per_second, size};
 pub use switches::{SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};

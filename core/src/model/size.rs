@@ -16,6 +16,11 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
+/// A rate for people: `300 kB/s`, `1.5 MB/s`.
+pub fn per_second(bytes: u64) -> String {
+    if bytes < MIB { format!("{} kB/s", bytes / 1024) } else { format!("{:.1} MB/s", bytes as f64 / MIB as f64) }
+}
+
 /// The exact size for a JVM option. Never in gigabytes: a different text for the same heap would look like a change of
 /// a running JVM's options.
 pub fn jvm_size(bytes: u64) -> String {

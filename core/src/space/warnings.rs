@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{MIB, Shortage, Span, size};
+use crate::model::{Shortage, Span, per_second, size};
 
 use super::disk::Disk;
 use super::growth::Cause;
@@ -99,10 +99,6 @@ fn cause(disk: &Disk) -> (String, &'static str) {
         (Cause::Unknown, Some((_, topics))) => (format!("; largest topics: {}", list(topics, size)), MAKE_ROOM),
         (Cause::Unknown, None) => (String::new(), MAKE_ROOM),
     }
-}
-
-fn per_second(bytes: u64) -> String {
-    if bytes < MIB { format!("{} kB/s", bytes / 1024) } else { format!("{:.1} MB/s", bytes as f64 / MIB as f64) }
 }
 
 fn about(left: Duration) -> String {

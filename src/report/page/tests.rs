@@ -1,5 +1,7 @@
 //! What the page says about clusters in different states, and that no text becomes markup.
 
+mod resources;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +56,7 @@ fn page(own: Value, cluster: Option<Result<Value, &str>>) -> String {
             .map(|report| Arc::new(serde_json::from_value::<ClusterReport>(report).expect("a report")))
             .map_err(str::to_owned),
     });
-    render(&own, read.as_ref(), None)
+    render(&own, read.as_ref(), None, &LastHour::default())
 }
 
 /// The text that a browser shows above the part about this node contains each of `expected`.

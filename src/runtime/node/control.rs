@@ -26,6 +26,7 @@ impl Node {
                 }
                 self.report(view, answer);
             }
+            ControlRequest::LastHour(answer) => drop(answer.send(self.reporter.hour.clone())),
             ControlRequest::Stop { now, uid, answer } => {
                 let cause = StopCause::Command { uid };
                 let stop_twice = now && !self.supervisor.is_stopping();
