@@ -19,7 +19,7 @@ use super::display::colour::Colours;
 use super::display::repeat::{Reading, wait, watch};
 use super::status::StatusArgs;
 use super::watchdog::ignores_switch;
-use super::{Exit, SourceArgs, reload_running};
+use super::{Exit, SourceArgs, cluster_resources, reload_running};
 
 const NO_CLUSTER_HELP: &str =
     "\n  help: to start a node: systemctl start kafka-node; if it runs already: kafka-node why";
@@ -44,7 +44,7 @@ pub(super) fn show(mut config: Config, source: &SourceArgs, args: StatusArgs) ->
 fn reading(config: &Config, args: StatusArgs) -> Reading {
     let (mut output, mut errors, mut obstacles) = (String::new(), Vec::new(), None);
     let exit = with_store(config, async |store| {
-        let status = read(config, store, args.json, CLUSTER_TIMEOUT).await;
+        let status = read(config, store, args.json || args.resources, CLUSTER_TIMEOUT).await;
         output = match (args.json, args.watch) {
             (true, true) => status.json().to_string(),
             (true, false) => format!("{:#}", status.json()),
@@ -55,6 +55,9 @@ fn reading(config: &Config, args: StatusArgs) -> Reading {
             let found = standstill::find(config, Scope::All).await;
             output =
                 found.iter().flat_map(cause_lines).fold(output.trim_end().to_owned(), |all, line| all + "\n" + &line);
+        }
+        if args.resources && !args.json {
+            output = format!("{}\n\n{}", output.trim_end(), cluster_resources::text(&status, Colours::of_stdout()));
         }
         errors.extend(status.view.unread.iter().map(|it| format!("{UNREAD}: {it}")));
         if let Some(last) = errors.last_mut().filter(|_| status.is_unreachable()) {

@@ -14,6 +14,7 @@ mod can_reboot;
 mod cert;
 pub mod check;
 mod child;
+mod cluster_resources;
 mod cluster_status;
 mod common;
 mod disks;

@@ -35,6 +35,9 @@ pub(super) struct StatusArgs {
     /// Show all nodes, the maintenance lock and the rolling restart
     #[arg(long)]
     pub cluster: bool,
+    /// With --cluster, also show each node's traffic, disk latency, CPU, heap and free space
+    #[arg(long, requires = "cluster")]
+    pub resources: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

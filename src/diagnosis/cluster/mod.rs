@@ -40,7 +40,7 @@ pub(crate) struct ClusterStatus<'a> {
     pub offline_partitions: usize,
     /// The wall clock after the queries.
     pub now: String,
-    /// What each node reports over HTTP; empty without `--json`.
+    /// What each node reports over HTTP; empty without `--json` or `--resources`.
     pub reports: Vec<Option<StatusReport>>,
 }
 
