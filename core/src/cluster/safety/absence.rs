@@ -43,11 +43,12 @@ pub fn need_of_quorum(config: &Config, members: &[MemberSeen]) -> Option<Need> {
     (others.filter(|it| it.state.role().is_some()).count() < majority).then_some(Need::Election)
 }
 
-/// Whether the partition is offline or takes no writes without `broker`, or has lost all other copies but one.
+/// Whether the partition is offline or takes no writes without `broker`, or has only one other copy. If that one
+/// failed, no return would help: a replica outside the ISR cannot lead.
 fn needs(topic: &TopicSeen, partition: &PartitionSeen, broker: BrokerId) -> bool {
     let left = partition.in_sync.iter().filter(|it| **it != broker).count();
     let minimum = usize::try_from(topic.min_insync).unwrap_or(usize::MAX);
-    partition.leader.is_none() || left < minimum.max(partition.replicas.len().saturating_sub(1).clamp(1, 2))
+    partition.leader.is_none() || left < minimum.max(2)
 }
 
 fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condition> {
