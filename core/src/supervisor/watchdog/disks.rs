@@ -74,6 +74,11 @@ impl Disks {
         self.stalled.iter().any(|it| it.role == role && (it.device != DeviceActivity::Unknown || it.since >= patience))
     }
 
+    /// Whether a directory of this service has completed no write for `time`, by the last report.
+    pub(super) fn has_waited(&self, role: Role, time: Duration) -> bool {
+        self.pending.iter().any(|it| it.role == role && it.since >= time)
+    }
+
     /// What the block devices of this service prove about its stop.
     pub(in crate::supervisor) fn state(&self, role: Role) -> DiskState {
         let stalled = self.stalled.iter().filter(|it| it.role == role && it.device == DeviceActivity::Quiet);

@@ -21,6 +21,8 @@ use super::permit::Needs;
 
 /// Longer than the flush of a segment, and than it takes to notice a stall.
 const HARM_FOR: Duration = Duration::from_secs(8);
+/// A disk that completes no write for this long is not merely slow, however long `stalled_after` is.
+const LONGEST_WRITE: Duration = Duration::from_secs(5);
 /// A report of harm holds for this long. They come each second.
 const HARM_FRESH: Duration = Duration::from_secs(3);
 /// After this long without harm, what was learnt about it is forgotten.
@@ -51,13 +53,15 @@ pub(in crate::supervisor) struct Episode {
     seen: Option<(Moment, OthersSeen)>,
     /// Catching up was not the cause. Kafka may have removed the broker from some ISRs since.
     was_in_sync: bool,
-    /// The most that other brokers have read and written in a second. Producers that wait send in bursts.
+    /// It was catching up at the beginning, or at the last look.
+    was_behind: bool,
+    /// The most that other brokers have read and written in a second without harm. Producers that wait send in bursts.
     most_read: u64,
     most_written: u64,
 }
 
 impl Episode {
-    fn begin(now: Moment, run: RunId, disk: SlowDisk) -> Episode {
+    fn begin(now: Moment, run: RunId, disk: SlowDisk, was_behind: bool) -> Episode {
         Episode {
             run,
             disk,
@@ -66,6 +70,7 @@ impl Episode {
             timer: PollTimer::default(),
             seen: None,
             was_in_sync: false,
+            was_behind,
             most_read: 0,
             most_written: 0,
         }
@@ -77,8 +82,17 @@ impl Episode {
         }
         // Each look starts a process, and reads all partitions.
         self.timer.schedule(now + (now.since(self.since) / 20).clamp(FAILOVER_AGAIN / 2, FAILOVER_AGAIN_CAP));
-        self.was_in_sync |= seen.is_in_sync;
-        for condition in seen.nodes.iter().filter(|it| it.has_broker).filter_map(|it| it.condition.as_ref()) {
+        if !seen.is_in_sync {
+            // A look that has failed has a need.
+            self.was_behind |= seen.need.is_none();
+        } else if std::mem::take(&mut self.was_behind) && !self.was_in_sync {
+            // Catching up explains the harm so far, and the reports lag by some seconds.
+            self.since = now;
+        } else {
+            self.was_in_sync = true;
+        }
+        let unharmed = seen.nodes.iter().filter(|it| it.has_broker && trouble_of(it).is_none());
+        for condition in unharmed.filter_map(|it| it.condition.as_ref()) {
             self.most_read = self.most_read.max(condition.usage.disk_read.unwrap_or(0));
             self.most_written = self.most_written.max(condition.usage.disk_written.unwrap_or(0));
         }
@@ -154,7 +168,10 @@ impl Supervisor {
                 episode.last = now;
                 episode.disk = disk;
             }
-            Some(_) | None => self.episode = Some(Episode::begin(now, run, disk)),
+            Some(_) | None => {
+                let is_behind = self.jvms.broker().live().and_then(|live| live.behind()).is_some_and(|it| it > 0);
+                self.episode = Some(Episode::begin(now, run, disk, is_behind));
+            }
         }
     }
 
@@ -164,7 +181,7 @@ impl Supervisor {
         self.episode.take_if(|it| Some(it.run) != run || now.since(it.last) >= EPISODE_ENDS);
         let of_node = self.doubt_of_node(now);
         let Some(episode) = &mut self.episode else { return };
-        if self.disks.stalled(Role::Kafka).is_some() {
+        if self.disks.stalled(Role::Kafka).is_some() || self.disks.has_waited(Role::Kafka, LONGEST_WRITE) {
             episode.since = now;
         }
         if !episode.is_proven(now) {
