@@ -201,6 +201,9 @@ impl Supervisor {
                     taken.handle_trial(now, ask, is_slow);
                 }
             }
+            // A late reply for an earlier start would arm a timer that nothing polls.
+            Event::Preflight { role: Role::Kafka, .. } | Event::BlockedBySettings { role: Role::Kafka, .. }
+                if self.is_kept_out() => {}
             Event::Preflight { role, outcome } => {
                 let (service, out) = self.service_mut(role);
                 service.handle_preflight(now, outcome, out);

@@ -144,6 +144,8 @@ pub(super) struct Service {
     pub(super) is_removed: bool,
     /// The next start follows a requested stop, so it has no backoff, and does not count in `starts`.
     pub(super) restarts_on_request: bool,
+    /// The present run is being taken out, so its exit announces no restart.
+    pub(super) stays_out: bool,
     pub(super) fallback: Fallback,
     /// The present run was not ready yet, and this supervisor knows its settings.
     pub(super) is_on_trial: bool,
@@ -195,6 +197,7 @@ impl Service {
             clean: true,
             is_removed: false,
             restarts_on_request: false,
+            stays_out: false,
             fallback: Fallback::Impossible,
             is_on_trial: false,
             way_back_lasts: false,
@@ -388,7 +391,8 @@ impl Service {
             true => Duration::ZERO,
             false => self.backoff.after(served, &cause, &mut out.rng),
         });
-        out.say(Notice::Exited { role, run, cause: cause.clone(), lived, again_in: pause, last_lines });
+        let again_in = if std::mem::take(&mut self.stays_out) { None } else { pause };
+        out.say(Notice::Exited { role, run, cause: cause.clone(), lived, again_in, last_lines });
         self.clean &= wanted || cause == ExitCause::Stopped;
         if self.is_removed {
             out.policy.roles = out.policy.roles.without(role);

@@ -101,7 +101,10 @@ impl Supervisor {
         if let Some(taken) = &self.taken_out
             && service.roles.kafka
         {
-            let shutdown = service.stopping_run().map(|it| WaitReason::ControlledShutdown { since, drain: it.drain });
+            let shutdown = service.stopping_run().map(|it| match it.killed {
+                Some(_) => WaitReason::KernelToEnd { since },
+                None => WaitReason::ControlledShutdown { since, drain: it.drain },
+            });
             return [taken.reason(now)].into_iter().chain(shutdown).collect();
         }
         let mut reasons = match &service.state {

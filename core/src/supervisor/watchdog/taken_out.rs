@@ -132,6 +132,7 @@ impl Supervisor {
         self.out.say(Notice::TakenOut { path: disk.path.clone() });
         let broker = self.jvms.broker_mut();
         broker.restarts_on_request = true;
+        broker.stays_out = true;
         broker.is_on_trial = false;
         broker.terminate(now, SignalReason::SlowDisk, self.out.policy.grace, &mut self.out);
     }
