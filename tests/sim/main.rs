@@ -55,6 +55,7 @@
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
 //! - No disk has records; `disks.rs` has a world in which disks are emptied and restored.
 //! - No disk fills; `space.rs` has that.
+//! - No broker is taken out for a slow disk; `sick.rs` has that.
 //! - The quorum is static; `voters.rs` has a small world with a dynamic one.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
@@ -92,6 +93,7 @@ mod record;
 mod requests;
 mod schedule;
 mod settings;
+mod sick;
 mod sites;
 mod space;
 mod stages;

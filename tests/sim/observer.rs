@@ -161,6 +161,7 @@ fn kind(probe: &Probe) -> (usize, u64) {
         Probe::Fetches { ask } => (24, ask),
         Probe::Takeover { ask, .. } => (25, ask),
         Probe::Disks => (21, 0),
+        Probe::Others { .. } | Probe::DiskTrial { .. } => unreachable!("only `sick` reports slow disks"),
         Probe::Token { ask, .. } => (10, ask),
         Probe::SharedState { ask, .. } => (11, ask),
         Probe::Safety { ask, .. } => (12, ask),
@@ -192,6 +193,9 @@ fn answered_kind(event: &Event) -> Option<(usize, u64)> {
         Event::Fetches { ask, .. } => (24, ask),
         Event::Takeover { ask, .. } => (25, ask),
         Event::Disks { .. } => (21, 0),
+        Event::SlowDisk(_) | Event::Others { .. } | Event::DiskTrial { .. } => {
+            unreachable!("only `sick` reports slow disks")
+        }
         Event::Token { ask, .. } => (10, ask),
         Event::SharedState { ask, .. } => (11, ask),
         Event::Safety { ask, .. } => (12, ask),

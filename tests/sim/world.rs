@@ -647,6 +647,8 @@ impl World {
                 | Probe::Fetches { .. }
                 | Probe::Takeover { .. }
                 | Probe::Disks
+                | Probe::Others { .. }
+                | Probe::DiskTrial { .. }
                 | Probe::Vote { .. } => {}
                 Probe::RecordStep { .. } | Probe::System { .. } | Probe::Successor { .. } | Probe::Elect { .. } => {}
             },

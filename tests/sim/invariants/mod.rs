@@ -8,6 +8,7 @@ mod cluster;
 mod combined;
 mod disks;
 mod securing;
+mod sick;
 mod voters;
 
 use kafka_node_core::model::{
@@ -20,6 +21,7 @@ pub use self::cluster::*;
 pub use self::combined::*;
 pub use self::disks::*;
 pub use self::securing::*;
+pub use self::sick::*;
 pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::{Mask, Owner};
