@@ -8,22 +8,78 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::{timeout, timeout_at};
 
 use crate::client::connection::connector::Connector;
+use crate::client::connection::parallel::first_success;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::config::{ClusterKind, Config, Listener, Node};
 use crate::machine::deadline::Deadline;
-use crate::model::Role;
+use crate::model::{BrokerId, Role};
 
-use super::broker::BrokerClient;
+use super::broker::{BrokerClient, KafkaError};
 use super::quorum::{self, Controller, QuorumSeen};
+use super::requests::ClusterMetadata;
 
 /// Further brokers are tried if none has responded for this time. A handshake and a login usually take much less.
-const HEAD_START: Duration = Duration::from_millis(200);
+pub(crate) const HEAD_START: Duration = Duration::from_millis(200);
 /// A short time limit has room for this many head starts, which is enough to try 63 brokers.
 const ROUNDS: u32 = 6;
+const NO_RESPONSE: &str = "no broker responds: ";
+
+#[derive(Debug, Error)]
+pub(crate) enum Unanswered {
+    #[error("{0}")]
+    NoBroker(String),
+    #[error(transparent)]
+    Request(KafkaError),
+}
+
+/// The metadata of `topics` (`None`: of all), and the broker that has sent it, by [`ask_either`]. It may be old.
+pub(crate) async fn quickest_metadata(
+    config: &Config,
+    topics: Option<&[&str]>,
+    deadline: Deadline,
+) -> Result<(BrokerClient, ClusterMetadata), Unanswered> {
+    let ask = |mut client: BrokerClient| async move {
+        let metadata = client.metadata(topics, deadline.left()).await?;
+        Ok((client, metadata))
+    };
+    let head_start = if topics.is_some() { Duration::ZERO } else { HEAD_START };
+    ask_either(config, deadline, head_start, |_| true, ask).await
+}
+
+/// Asks a broker in one half of the `wanted` nodes, and after `head_start` one in the other half. So one slow broker
+/// cannot delay the answer, even if it connects quickly, and an answer that takes long everywhere still arrives.
+pub(crate) async fn ask_either<T, F: Future<Output = Result<T, KafkaError>>>(
+    config: &Config,
+    deadline: Deadline,
+    head_start: Duration,
+    wanted: impl Fn(&Node) -> bool,
+    ask: impl Fn(BrokerClient) -> F,
+) -> Result<T, Unanswered> {
+    let brokers = Vec::from_iter(config.nodes_with(Role::Kafka).filter(|node| wanted(node)).map(|node| node.broker));
+    let (first, second) = brokers.split_at(brokers.len().div_ceil(2));
+    let ask = &ask;
+    let ask_one_of = |half: Vec<BrokerId>| {
+        Box::pin(async move {
+            let client = connect_to_any(config, deadline, |node| half.contains(&node.broker)).await;
+            ask(client.map_err(Unanswered::NoBroker)?).await.map_err(Unanswered::Request)
+        })
+    };
+    if second.is_empty() {
+        return ask_one_of(first.to_vec()).await;
+    }
+    let answer = first_success(ask_one_of(first.to_vec()), head_start, ask_one_of(second.to_vec())).await;
+    answer.map_err(|errors| match errors {
+        [Unanswered::NoBroker(one), Unanswered::NoBroker(other)] => {
+            Unanswered::NoBroker(format!("{one}; {}", other.trim_start_matches(NO_RESPONSE)))
+        }
+        [error @ Unanswered::Request(_), _] | [_, error] => error,
+    })
+}
 
 /// Connects to the first broker that responds, of the nodes that are `wanted`: first on other nodes, then on this one,
 /// then at the other addresses that they may have. A KRaft broker may have old metadata. The error names the brokers
@@ -51,7 +107,7 @@ pub(crate) async fn connect_to_any(
     }
     best.map(|(_, client)| client).ok_or_else(|| match errors.is_empty() {
         true => "no node in the configuration has a broker".to_owned(),
-        false => format!("no broker responds: {}", errors.join("; ")),
+        false => format!("{NO_RESPONSE}{}", errors.join("; ")),
     })
 }
 
@@ -150,16 +206,29 @@ pub(crate) async fn connect(config: &Config, deadline: Deadline) -> Result<Broke
         ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
             connect_to_any(config, deadline, |_| true).await
         }
-        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => connect_to_fresh(config, deadline).await,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
+            connect_to_fresh(config, deadline, |_| true).await
+        }
     }
 }
 
-async fn connect_to_fresh(config: &Config, deadline: Deadline) -> Result<BrokerClient, String> {
-    let state = quorum_state(config, deadline).await.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; run kafka-node why on the nodes with a controller")?;
+/// As [`connect`] with KRaft, to one of the nodes that are `wanted`.
+pub(crate) async fn connect_to_fresh(
+    config: &Config,
+    deadline: Deadline,
+    wanted: impl Fn(&Node) -> bool,
+) -> Result<BrokerClient, String> {
+    let state = with_fresh_broker(config, quorum_state(config, deadline).await)?;
+    connect_to_any(config, deadline, |node| wanted(node) && state.is_fresh(node.broker.0)).await
+}
+
+/// The `state` that the active controller has reported, or the reason why no broker's metadata can be trusted.
+pub(crate) fn with_fresh_broker(config: &Config, state: Option<QuorumSeen>) -> Result<QuorumSeen, String> {
+    let state = state.ok_or("no controller is active, so it is unknown which brokers have up-to-date metadata; run kafka-node why on the nodes with a controller")?;
     if !config.nodes_with(Role::Kafka).any(|node| state.is_fresh(node.broker.0)) {
         return Err("no broker has current metadata, according to the active controller; check that the brokers are running and can reach the controllers".to_owned());
     }
-    connect_to_any(config, deadline, |node| state.is_fresh(node.broker.0)).await
+    Ok(state)
 }
 
 /// As [`connect`] with KRaft. If that finds no broker, it tries the remaining ones, whose metadata may be old.

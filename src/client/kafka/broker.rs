@@ -84,6 +84,11 @@ impl KafkaError {
         matches!(self.kind, KafkaErrorKind::Refused { .. } | KafkaErrorKind::Version(_))
     }
 
+    /// Whether the time limit has ended, here or in the broker. The request may still take effect.
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self.kind, KafkaErrorKind::TimedOut(_)) || self.is(ResponseError::RequestTimedOut)
+    }
+
     /// Whether the broker has refused the request, and would do so again.
     pub fn is_refusal(&self) -> bool {
         matches!(self.kind, KafkaErrorKind::Refused { .. }) && !self.is_retriable()

@@ -24,7 +24,7 @@ const LOCAL_OFFSETS: Api = (ApiKey::ListOffsets, 8, 8);
 /// ListOffsets: the first offset on the broker's own disk.
 const EARLIEST_LOCAL: i64 = -4;
 /// With this replica id any replica answers ListOffsets, with the end of its log (`DEBUGGING_REPLICA_ID`).
-const ANY_REPLICA: i32 = -2;
+pub(super) const ANY_REPLICA: i32 = -2;
 /// With this one any replica answers Fetch, up to the end of its log. A broker uses it to copy a log between its disks
 /// (`FUTURE_LOCAL_REPLICA_ID`; `ReplicaManager.fetchMessages` in 2.6, `FetchParams` in 3.3 to 4.4).
 const OWN_COPY: i32 = -3;

@@ -35,6 +35,7 @@ use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::compression::Codec;
+use super::copies::ANY_REPLICA;
 use super::replicas::PartitionId;
 use super::settings::{Alteration, Resource};
 use super::shapes;
@@ -70,6 +71,9 @@ const ACKS_ALL: i16 = -1;
 const FETCH: Api = (ApiKey::Fetch, 11, 11);
 /// The replica id of a fetch request by a consumer.
 pub(super) const CONSUMER: i32 = -1;
+/// With this replica id any replica returns its records up to the end of its log (`FUTURE_LOCAL_REPLICA_ID`, see
+/// `FetchIsolation.of`). It counts as no follower, so it needs only the right to read, and moves no high watermark.
+const UP_TO_LOG_END: i32 = -3;
 /// The id and epoch of a fetch request without a fetch session.
 const NO_SESSION: (i32, i32) = (0, -1);
 const FETCH_BYTES: i32 = 1024 * 1024;
@@ -410,10 +414,33 @@ impl BrokerClient {
         wait: Duration,
         limit: Duration,
     ) -> Result<Fetched, KafkaError> {
+        self.fetch_as(CONSUMER, topic, partition, offset, wait, limit).await
+    }
+
+    /// As [`BrokerClient::fetch`], but also returns the records above the high watermark, which may still be lost.
+    pub(crate) async fn fetch_uncommitted(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        limit: Duration,
+    ) -> Result<Fetched, KafkaError> {
+        self.fetch_as(UP_TO_LOG_END, topic, partition, offset, Duration::ZERO, limit).await
+    }
+
+    async fn fetch_as(
+        &mut self,
+        replica: i32,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        wait: Duration,
+        limit: Duration,
+    ) -> Result<Fetched, KafkaError> {
         let wanted = FetchPartition::default().with_partition(partition).with_fetch_offset(offset);
         let wanted = vec![wanted.with_partition_max_bytes(FETCH_BYTES)];
         let request = api::FetchRequest::default()
-            .with_replica_id(CONSUMER.into())
+            .with_replica_id(replica.into())
             .with_max_wait_ms(millis(wait))
             .with_min_bytes(1)
             .with_max_bytes(FETCH_BYTES)
@@ -454,7 +481,7 @@ impl BrokerClient {
 
     /// The offset after the last record of a partition that this broker leads.
     pub async fn end_offset(&mut self, topic: &str, partition: i32, limit: Duration) -> Result<i64, KafkaError> {
-        self.offset(topic, partition, LATEST, limit).await
+        self.offset(CONSUMER, topic, partition, LATEST, limit).await
     }
 
     /// The first offset of a partition that this broker leads.
@@ -464,13 +491,32 @@ impl BrokerClient {
         partition: i32,
         limit: Duration,
     ) -> Result<i64, KafkaError> {
-        self.offset(topic, partition, EARLIEST, limit).await
+        self.offset(CONSUMER, topic, partition, EARLIEST, limit).await
     }
 
-    async fn offset(&mut self, topic: &str, partition: i32, which: i64, limit: Duration) -> Result<i64, KafkaError> {
+    /// The offsets in this broker's replica, as leader or follower. `limit` is for each of two requests.
+    pub(crate) async fn replica_offsets(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        limit: Duration,
+    ) -> Result<Range<i64>, KafkaError> {
+        let start = self.offset(ANY_REPLICA, topic, partition, EARLIEST, limit).await?;
+        let end = self.offset(ANY_REPLICA, topic, partition, LATEST, limit).await?;
+        Ok(start..end)
+    }
+
+    async fn offset(
+        &mut self,
+        replica: i32,
+        topic: &str,
+        partition: i32,
+        which: i64,
+        limit: Duration,
+    ) -> Result<i64, KafkaError> {
         let wanted = vec![ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(which)];
         let request = api::ListOffsetsRequest::default()
-            .with_replica_id(CONSUMER.into())
+            .with_replica_id(replica.into())
             .with_topics(vec![ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(wanted)]);
         let answer: api::ListOffsetsResponse = self.call(LIST_OFFSETS, limit, &request).await?;
         let result = answer.topics.first().and_then(|topic| topic.partitions.first());
