@@ -15,6 +15,7 @@ use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::snapshot::{check_absence, check_failover};
 use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
+use crate::cluster::store::topic::Topic;
 use crate::config::Config;
 use crate::diagnosis;
 use crate::machine::processes::set_own_name;
@@ -80,6 +81,10 @@ async fn answer(config: &Config, request: Request) -> Reply {
             reply.map(|reply| Reply::Shared(reply, store.brokers()))
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
+        Request::Resign => match Topic::of(config).resign(limit).await {
+            Ok(successor) => Ok(Reply::Resigned(successor.map(|broker| broker.0))),
+            Err(error) => Err(error.to_string()),
+        },
         Request::RestoreMinInsync { is_watchdog_off } => {
             min_insync::restore(config, is_watchdog_off).await.map(Reply::Restored)
         }

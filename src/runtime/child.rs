@@ -57,6 +57,8 @@ pub enum Request {
     Shared { life: String, request: SharedRequest },
     /// Move leaders back to the preferred replicas.
     Elect,
+    /// Let another broker lead the topic of the presences.
+    Resign,
     /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered.
     RestoreMinInsync { is_watchdog_off: bool },
     /// Read the cluster for the watch over the disks.
@@ -96,6 +98,8 @@ pub enum Reply {
     Shared(SharedReply, BTreeMap<i32, String>),
     /// How many partitions got a new leader.
     Elected(usize),
+    /// The id of the new leader, if there is one.
+    Resigned(Option<i32>),
     /// The lines for the journal.
     Restored(Vec<String>),
     Space(Look),
@@ -130,6 +134,8 @@ impl Request {
             Request::DiskTrial { .. } => disk_trial::LIMIT,
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
+            // The active controller may be on the slow node.
+            Request::Resign => Duration::from_secs(20),
             Request::Space { .. } | Request::ChangeBrake(_) => brake::LIMIT,
             Request::RestoreMinInsync { .. } => min_insync::LIMIT,
             Request::Broker(_) => CLUSTER_LIMIT,
@@ -223,6 +229,13 @@ impl Child {
     pub(super) fn elect(&self) -> Result<usize, String> {
         match self.ask(Request::Elect) {
             Reply::Elected(moved) => Ok(moved),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn resign(&self) -> Result<Option<i32>, String> {
+        match self.ask(Request::Resign) {
+            Reply::Resigned(successor) => Ok(successor),
             other => Err(other.failure()),
         }
     }

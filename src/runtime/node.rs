@@ -540,6 +540,7 @@ impl Node {
                     };
                     self.space.add_to_facts(&mut facts);
                     presence.facts = Some(Box::new(facts));
+                    self.probes.resign_if_slow(presence, self.watchdog.is_off(), self.reporter.clock.now());
                 }
                 let (pid, reported) = match &probe {
                     Probe::Progress { role, run } => self.children.progress(*role, *run),

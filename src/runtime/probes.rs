@@ -25,6 +25,8 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::succession::Attempts;
+use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
@@ -32,12 +34,14 @@ use crate::cluster::watch::peer_machine::PeerMachine;
 use crate::jvm::hsperf;
 use crate::logs::Losses;
 use crate::logs::entries::Journal;
-use crate::machine::background::spawn_blocking;
+use crate::machine::background::{self, spawn_blocking};
 use crate::machine::disks::Disks;
 use crate::machine::process_counters;
 use crate::machine::reboot;
 use crate::membership::voters::replace;
-use crate::model::{ChangeSeen, LossKind, NodeName, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen};
+use crate::model::{
+    ChangeSeen, LossKind, Moment, NodeName, Presence, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen,
+};
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
@@ -91,6 +95,7 @@ pub struct Probes {
     probed: Arc<Lock<disks::Directories>>,
     awaited_turn: Arc<Lock<Option<Instant>>>,
     last_holder: Arc<Lock<LastHolder>>,
+    resignations: Attempts,
     pub directories: FailedDirectories,
     pub certificates: WatchedCertificates,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
@@ -143,6 +148,7 @@ impl Probes {
             probed: Arc::default(),
             awaited_turn: Arc::default(),
             last_holder: Arc::default(),
+            resignations: Attempts::default(),
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
                     .into_iter()
@@ -345,6 +351,28 @@ impl Probes {
         if let Some(store) = self.topic.clone() {
             tokio::spawn(async move { store.maintain(is_watchdog_off, REQUEST_TIMEOUT).await });
         }
+    }
+
+    /// Lets another broker lead the topic of the presences, if this node's broker does and its `presence` has a slowdown.
+    pub(super) fn resign_if_slow(&mut self, presence: &Presence, is_watchdog_off: bool, now: Moment) {
+        let is_slow = presence.facts.iter().flat_map(|facts| &facts.shortages).any(|it| it.is_slowdown());
+        let leads = matches!(self.topic.as_deref(), Some(Store::Topic(topic)) if topic.leads_presences());
+        if !is_slow || !leads || !self.resignations.begin(now) {
+            return;
+        }
+        if is_watchdog_off {
+            tracing::info!(
+                "the watchdog is off; otherwise another broker would lead {PRESENCE_TOPIC} for this slow one"
+            );
+            return;
+        }
+        let child = self.child.clone();
+        // Not a thread of the runtime: the supervisor would wait for it when it exits.
+        drop(background::spawn(move || match child.resign() {
+            Ok(Some(broker)) => tracing::info!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow"),
+            Ok(None) => {}
+            Err(error) => tracing::warn!("cannot move the leader of {PRESENCE_TOPIC} from this slow node: {error}"),
+        }));
     }
 
     /// The KRaft controllers, if the cluster has no ZooKeeper.

@@ -12,6 +12,7 @@ use kafka_node_core::space::look::{Look, QuotasSeen, Replica};
 use kafka_node_core::space::quotas::Brake;
 use kafka_node_core::space::watch::Change;
 
+use crate::cluster::documents::presence::OVERDUE;
 use crate::cluster::store::Store;
 use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
@@ -52,8 +53,12 @@ pub(crate) async fn change(config: &Config, change: Change) -> Result<(), String
 }
 
 async fn peers(config: &Config, store: &Store) -> Option<BTreeMap<BrokerId, BrakeFacts>> {
-    let online = store.presences(PEERS_LIMIT).await.ok()?;
-    let others = online.into_iter().flatten().filter(|it| it.node != config.this_node().name);
+    let online = store.last_presences(PEERS_LIMIT).await.ok()?;
+    // The topic takes no writes, so the peers may have filled up since.
+    if online.iter().all(|it| it.age > OVERDUE) && !online.is_empty() {
+        return None;
+    }
+    let others = online.into_iter().filter(|it| it.node != config.this_node().name);
     let peers = others.filter_map(|online| {
         let node = config.nodes.iter().find(|node| node.name == online.node)?;
         // kafka-node 0.5.0 tells only the free space, once a minute.

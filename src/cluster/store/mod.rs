@@ -9,6 +9,8 @@
 //! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
 //! - `registered`: read which supervisors and brokers are online.
 //!
+//! `glance` reads without a write, and without waiting for a slow broker.
+//!
 //! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`).
 //! Documents are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token
 //! expires.
@@ -18,6 +20,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 pub(crate) mod challenge;
+pub(crate) mod glance;
 pub(crate) mod handover;
 mod news;
 pub mod repair;
@@ -26,7 +29,7 @@ pub(crate) mod topic;
 pub(crate) mod watchdog;
 pub(crate) mod znodes;
 
-pub use kafka_node_core::cluster::store::{claims, presences, tail, topic_settings};
+pub use kafka_node_core::cluster::store::{claims, last_known, presences, succession, tail, topic_settings};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -581,6 +584,11 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         damaged,
         watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
     }
+}
+
+/// The time on this machine, in milliseconds since 1970.
+fn wall_millis() -> i64 {
+    i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
 /// The nodes that acquired this lock because their machine powered off.

@@ -13,13 +13,14 @@
 
 mod log;
 mod online;
+mod resign;
 mod route;
 mod upkeep;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::sleep;
 
@@ -34,9 +35,11 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::model::Presence;
 
 use super::claims::{Claimed, Claims};
+use super::glance::Glance;
+use super::tail::Fold;
 use super::topic_settings::PRESENCE_TOPIC;
 pub(crate) use super::topic_settings::TOPIC;
-use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
+use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN, wall_millis};
 use log::Log;
 use online::Online;
 use route::{Leaders, Route};
@@ -191,10 +194,13 @@ impl Topic {
         deadline: Deadline,
     ) -> Result<FollowedDocuments, StoreError> {
         let leaders = self.find(deadline).await?;
-        let claims = self.documents.read(&leaders, deadline).await.inspect_err(|_| self.route.forget())?;
+        // A slow leader of the documents must not hold back the presence.
+        let (claims, others) =
+            tokio::join!(self.documents.read(&leaders, deadline), self.online.publish(&leaders, me, presence));
+        let claims = claims.inspect_err(|_| self.route.forget())?;
         let [lock, roll, cluster_stop, upgrade, apply, watchdog] =
             [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| Document::from(claims.current(path)));
-        let others = match self.online.publish(&leaders, me, presence).await.inspect_err(|_| self.route.forget()) {
+        let others = match others.inspect_err(|_| self.route.forget()) {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
             // fail.
             Err(_) if cluster_stop.number.is_some() => Vec::new(),
@@ -208,8 +214,7 @@ impl Topic {
     pub(crate) async fn last_token(&self, limit: Duration) -> Option<String> {
         let deadline = Deadline::after(limit);
         let token = self.documents.read(&self.find(deadline).await.ok()?, deadline).await.ok()?.current(TOKEN);
-        let now = i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
-        (!token.text.is_empty() && age(now, token.at) < TOKEN_LASTS).then_some(token.text)
+        (!token.text.is_empty() && age(wall_millis(), token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
     /// Before the first takeover the topic does not exist. If this call creates it, it waits for the leaders.
@@ -236,6 +241,27 @@ impl Topic {
         Ok(Registered { brokers: leaders.metadata.brokers.into_keys().collect(), online, lock, cluster_stop })
     }
 
+    /// A topic that does not exist counts as empty.
+    pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
+        let leaders = self.route.replicas(Deadline::after(limit)).await?;
+        if !has_topic(&leaders)? {
+            return Ok(Glance {
+                brokers: Vec::new(),
+                presences: Ok(Default::default()),
+                documents: Ok(BTreeMap::new()),
+            });
+        }
+        let documents = async {
+            if paths.is_empty() {
+                return Ok(BTreeMap::new());
+            }
+            let claims = Claims::of_all(&self.documents.glance(&leaders).await?);
+            Ok(paths.iter().map(|path| (*path, claims.current(path).into())).collect())
+        };
+        let (presences, documents) = tokio::join!(self.online.glance(&leaders), documents);
+        Ok(Glance { brokers: Vec::new(), presences, documents })
+    }
+
     pub(crate) async fn maintain(&self, is_watchdog_off: bool, limit: Duration) {
         {
             let mut due = lock(&self.upkeep);
@@ -254,14 +280,19 @@ impl Topic {
     /// Finds the topic. If it does not exist, this function creates it, and the next try finds it.
     async fn find(&self, deadline: Deadline) -> Result<Leaders<'_>, StoreError> {
         let leaders = self.route.leaders(deadline).await?;
-        if leaders.metadata.topics.contains_key(TOPIC) {
+        if has_topic(&leaders).inspect_err(|_| self.route.forget())? {
             return Ok(leaders);
         }
         self.route.forget();
-        match leaders.metadata.refused.iter().find(|(topic, _)| topic == TOPIC) {
-            Some((_, error)) if !error.is(Reason::UnknownTopicOrPartition) => Err(error.clone().into()),
-            Some(_) | None => Err(upkeep::create_documents(&leaders).await),
-        }
+        Err(upkeep::create_documents(&leaders).await)
+    }
+}
+
+/// Whether the topic of the documents exists; an error if the broker refuses to tell.
+fn has_topic(leaders: &Leaders<'_>) -> Result<bool, StoreError> {
+    match leaders.metadata.refused.iter().find(|(topic, _)| topic == TOPIC) {
+        Some((_, error)) if !error.is(Reason::UnknownTopicOrPartition) => Err(error.clone().into()),
+        Some(_) | None => Ok(leaders.metadata.topics.contains_key(TOPIC)),
     }
 }
 

@@ -20,6 +20,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -34,8 +35,10 @@ use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::model::{BrokerId, NodeName, Presence};
 
+use super::glance::Glance;
 use super::handover::has_moved;
-use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
+use super::last_known::LastPresences;
+use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN, wall_millis};
 
 /// How often a change is tried, each time with a new read, if other nodes change the same znode at the same time.
 const TRIES: usize = 5;
@@ -142,15 +145,29 @@ impl ZooKeeperSession {
             client.sync(IDS).await?;
             let (names, order, lock) = (client.list_children(IDS), read(&client, CLUSTER_STOP), read(&client, LOCK));
             self.check_moved(has_moved(&client).await)?;
-            let names = match names.await {
-                Err(Error::NoNode) => Vec::new(), // no broker has ever registered in this cluster
-                names => names?,
-            };
-            let brokers = names.iter().filter_map(|name| name.parse().ok()).map(BrokerId).collect();
+            let brokers = broker_ids(names.await)?;
             let (cluster_stop, lock) = (order.await?.into(), lock.await?.into());
-            Ok(Registered { brokers, online: online_nodes(&client).await?, lock, cluster_stop })
+            Ok(Registered { brokers, online: online_nodes(&client, Clock::OfLeader).await?, lock, cluster_stop })
         });
         registered.await
+    }
+
+    pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
+        let glance = self.ask_with(limit, |client| async move {
+            // All requests are sent at once.
+            let synced = client.sync(IDS);
+            let names = client.list_children(IDS);
+            let znodes: Vec<_> = paths.iter().map(|path| (*path, read(&client, path))).collect();
+            self.check_moved(has_moved(&client).await)?;
+            synced.await?;
+            let mut documents = BTreeMap::new();
+            for (path, znode) in znodes {
+                documents.insert(path, znode.await?.into());
+            }
+            let presences = LastPresences { nodes: online_nodes(&client, Clock::Own).await?, silence: None };
+            Ok(Glance { brokers: broker_ids(names.await)?, presences: Ok(presences), documents: Ok(documents) })
+        });
+        glance.await
     }
 
     /// Runs `attempt` within `limit`. It reads the znode at `path` and writes on the version that it read. If another
@@ -263,15 +280,35 @@ async fn others(client: &Client, me: &NodeName) -> Result<Vec<(NodeName, Vec<u8>
     Ok(others.map(|(node, znode)| (node, znode.data)).collect())
 }
 
+fn broker_ids(names: Result<Vec<String>, Error>) -> Result<Vec<BrokerId>, Error> {
+    match names {
+        Err(Error::NoNode) => Ok(Vec::new()), // no broker has ever registered in this cluster
+        names => Ok(names?.iter().filter_map(|name| name.parse().ok()).map(BrokerId).collect()),
+    }
+}
+
+/// The clock that tells the age of a znode.
+enum Clock {
+    /// Exact, but it costs a write.
+    OfLeader,
+    Own,
+}
+
 /// The supervisors that are online, with the age of their state.
-async fn online_nodes(client: &Client) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
+async fn online_nodes(
+    client: &Client,
+    clock: Clock,
+) -> Result<Vec<(NodeName, Result<OnlineNode, String>)>, StoreError> {
     let znodes = presences(client).await?;
     if znodes.is_empty() {
         return Ok(Vec::new());
     }
     let facts: Vec<_> = znodes.iter().map(|(node, _)| read(client, &facts_path(node))).collect();
     // The time is read last, so no znode that was read can be newer.
-    let now = now(client).await?;
+    let now = match clock {
+        Clock::OfLeader => now(client).await?,
+        Clock::Own => wall_millis(),
+    };
     let age = |znode: &Znode| age(now, znode.stat.map_or(now, |stat| stat.mtime));
     let mut online = Vec::new();
     for ((node, presence), facts) in znodes.into_iter().zip(facts) {
@@ -319,7 +356,7 @@ async fn presences(client: &Client) -> Result<Vec<(NodeName, Znode)>, StoreError
     Ok(existing)
 }
 
-/// The current time by the clock of ZooKeeper's leader, in milliseconds since 1970. All ages are calculated with this
+/// The current time by the clock of ZooKeeper's leader, in milliseconds since 1970. Decisions use ages by this
 /// clock. [`NODES`] must exist.
 async fn now(client: &Client) -> Result<i64, Error> {
     let clock = format!("{NODES}/.clock-{:x}", client.session_id().0);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::model::{NodeFacts, NodeName, Presence, Span, Version, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence, Shortage, Span, Version, WatchdogOff, Witness};
 
 use super::json;
 
@@ -30,8 +30,27 @@ pub struct OnlineNode {
     /// When `facts` were stored, by the clock of ZooKeeper or of the topic's leader.
     #[serde(skip)]
     pub stored_at: Option<i64>,
+    /// How long ago it was published. Only a read of the topic without a write sets this: in ZooKeeper a presence is
+    /// current while it exists.
+    #[serde(skip)]
+    pub age: Duration,
     #[serde(flatten)]
     pub seen: PresenceSeen,
+}
+
+/// A supervisor publishes its presence in the topic more often than this, including the time for the write.
+pub const OVERDUE: Duration = Duration::from_secs(15);
+
+impl OnlineNode {
+    /// The end of a sentence about this presence: its age if the next one is overdue, or else nothing.
+    pub fn as_of(&self) -> String {
+        if self.age > OVERDUE { format!(" (as of {} ago)", Span(self.age)) } else { String::new() }
+    }
+
+    /// Its shortages, each with [`OnlineNode::as_of`].
+    pub fn dated_shortages(&self) -> Vec<Shortage> {
+        self.facts.shortages.iter().map(|it| Shortage { text: it.text.clone() + &self.as_of(), ..it.clone() }).collect()
+    }
 }
 
 /// Far more than a write takes, and less than the 5 minutes at which Kerberos fails.

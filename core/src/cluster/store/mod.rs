@@ -2,6 +2,8 @@
 //! settings that keep the topics small.
 
 pub mod claims;
+pub mod last_known;
 pub mod presences;
+pub mod succession;
 pub mod tail;
 pub mod topic_settings;

@@ -28,7 +28,7 @@ const COPY: &str = r#"{"copy":true,"#;
 /// The latest presence of each node in one log.
 #[derive(Clone, Debug, Default)]
 pub struct Presences {
-    latest: BTreeMap<String, Entry>,
+    pub(super) latest: BTreeMap<String, Entry>,
     /// The time of the last record.
     now: i64,
     /// How many records are neither copies nor [`TIME`].

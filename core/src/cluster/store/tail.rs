@@ -17,6 +17,12 @@ pub struct Entry {
 /// The result of the records of a log, which it gets in their order.
 pub trait Fold: Default {
     fn add(&mut self, entry: Entry);
+
+    fn of_all(log: &[Entry]) -> Self {
+        let mut folded = Self::default();
+        log.iter().for_each(|entry| folded.add(entry.clone()));
+        folded
+    }
 }
 
 #[derive(Debug, Default)]

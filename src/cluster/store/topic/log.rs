@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::timeout_at;
 
+use crate::client::connection::parallel::without_laggards;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::{Fetched, KeyValue, Reason};
 use crate::cluster::store::StoreError;
@@ -14,6 +16,9 @@ use crate::cluster::store::tail::{Entry, Fold, Tail};
 use crate::machine::deadline::Deadline;
 
 use super::route::Leaders;
+
+/// How long the other replicas have after the first one has replied. That one may be a follower that lags.
+const REPLICA_GRACE: Duration = Duration::from_millis(600);
 
 #[derive(Debug)]
 pub(super) struct Log<F> {
@@ -30,17 +35,21 @@ pub(super) struct LogError {
     pub error: StoreError,
     /// kafka-node lacks a right on the topic.
     pub is_denied: bool,
+    /// The leader has not replied in time, or waits for a follower.
+    pub is_late: bool,
 }
 
 impl From<KafkaError> for LogError {
     fn from(error: KafkaError) -> LogError {
-        LogError { is_denied: error.is(Reason::TopicAuthorizationFailed), error: error.into() }
+        // A new leader tells no offsets until all its followers have fetched from it.
+        let is_late = error.is_timeout() || error.is(Reason::OffsetNotAvailable);
+        LogError { is_late, is_denied: error.is(Reason::TopicAuthorizationFailed), error: error.into() }
     }
 }
 
 impl From<StoreError> for LogError {
     fn from(error: StoreError) -> LogError {
-        LogError { error, is_denied: false }
+        LogError { error, is_denied: false, is_late: false }
     }
 }
 
@@ -92,6 +101,20 @@ impl<F: Fold + Clone> Log<F> {
     /// Reads the log up to its end. A former leader would return an old one.
     pub(super) async fn read(&self, leaders: &Leaders<'_>, deadline: Deadline) -> Result<F, LogError> {
         Ok(self.read_beyond(leaders, deadline, None).await?.0)
+    }
+
+    /// The records of the in-sync replica with the longest log, of those that reply soon. They include uncommitted ones,
+    /// so they stay out of the tail.
+    pub(super) async fn glance(&self, leaders: &Leaders<'_>) -> Result<Vec<Entry>, LogError> {
+        let mut requests = JoinSet::new();
+        for client in leaders.in_sync(self.topic, self.partition) {
+            requests.spawn(read_replica(client, self.topic, self.partition, self.recent, leaders.deadline));
+        }
+        let replies = without_laggards(requests, REPLICA_GRACE, leaders.deadline).await;
+        match replies.into_iter().max_by_key(|reply| reply.as_ref().ok().map(|(end, _)| *end)) {
+            Some(reply) => Ok(reply?.1),
+            None => Err(leaders.unavailable(self.topic, self.partition, "has no in-sync replica that responds").into()),
+        }
     }
 
     /// Compressed records are skipped. A topic that an earlier kafka-node created can contain them; that release could
@@ -149,6 +172,34 @@ impl<F: Fold + Clone> Log<F> {
         }
         Ok(next)
     }
+}
+
+/// The end of one replica, and its `recent` records or all.
+async fn read_replica(
+    mut client: BrokerClient,
+    topic: &str,
+    partition: i32,
+    recent: Option<i64>,
+    by: Deadline,
+) -> Result<(i64, Vec<Entry>), KafkaError> {
+    let offsets = client.replica_offsets(topic, partition, by.left()).await?;
+    let mut next = recent.map_or(offsets.start, |recent| offsets.start.max(offsets.end.saturating_sub(recent)));
+    let mut records = Vec::new();
+    while next < offsets.end {
+        let fetched = match client.fetch_uncommitted(topic, partition, next, by.left()).await {
+            // Kafka does not promise that clients may read uncommitted records.
+            Err(error) if !error.is_timeout() => {
+                client.fetch(topic, partition, next, Duration::ZERO, by.left()).await?
+            }
+            fetched => fetched?,
+        };
+        if fetched.next == next {
+            break;
+        }
+        next = fetched.next;
+        records.extend(entries(fetched).into_iter().map(|(_, entry)| entry));
+    }
+    Ok((next, records))
 }
 
 fn entries(fetched: Fetched) -> Vec<(i64, Entry)> {

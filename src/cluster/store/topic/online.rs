@@ -6,11 +6,15 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::cluster::documents::identity::{self, NodeIdentity, TopicFields};
-use crate::cluster::documents::json;
+use tokio::time::timeout;
+
+use crate::client::connection::dial;
+use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::{self, OnlineNode, age};
-use crate::cluster::store::StoreError;
+use crate::cluster::store::last_known::{LastPresences, since};
 use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, align, copy, latest, previous};
+use crate::cluster::store::tail::Fold;
+use crate::cluster::store::{StoreError, wall_millis};
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::deadline::Deadline;
@@ -60,15 +64,17 @@ impl Online {
         me: &NodeIdentity,
         presence: &Presence,
     ) -> Result<Vec<(NodeName, Vec<u8>)>, StoreError> {
-        let own = match self.has_own(leaders) {
-            true => self.own.read(leaders, patience(leaders)).await.map_err(|failed| self.note(failed)).ok(),
-            false => None,
+        let (own, writes_own) = match self.has_own(leaders) {
+            true => match self.own.read(leaders, patience(leaders)).await {
+                Ok(own) => (Some(own), true),
+                Err(failed) => (None, self.note(failed).is_late && would_sync_on_slow_broker(leaders).await),
+            },
+            false => (None, false),
         };
-        let fallback =
-            match self.fallback.read(leaders, if own.is_some() { patience(leaders) } else { leaders.deadline }).await {
-                Err(failed) if own.is_none() => return Err(failed.into()),
-                read => read.ok(),
-            };
+        let fallback = match writes_own {
+            true => self.fallback.read(leaders, patience(leaders)).await.ok(),
+            false => Some(self.fallback.read(leaders, leaders.deadline).await?),
+        };
         let (has_own, has_fallback) = (own.is_some(), fallback.is_some());
         let (mut own, mut fallback) = (own.unwrap_or_default(), fallback.unwrap_or_default());
         let usable = self.has_own(leaders).then_some(&own);
@@ -80,10 +86,12 @@ impl Online {
             identity::presence_record(me, presence, previous.or(remembered))
         };
         let (key, nodes) = (me.node.as_str(), &leaders.route.config.nodes);
-        let written = match has_own {
-            true => Some(
-                self.own.write(leaders, patience(leaders), &[(key, &record)]).await.map_err(|failed| self.note(failed)),
-            ),
+        let written = match writes_own {
+            true => match self.own.write(leaders, leaders.deadline, &[(key, &record)]).await {
+                // The leader appends it nevertheless, and `glance` finds it. A fallback would sync a slow disk.
+                Err(failed) if failed.is_late => return Err(failed.into()),
+                written => Some(written.map_err(|failed| self.note(failed))),
+            },
             false => None,
         };
         let is_written = matches!(written, Some(Ok(_)));
@@ -94,7 +102,7 @@ impl Online {
             let (mut state, now) = (lock(&self.state), Moment::from_origin(self.origin.elapsed()));
             (state.fell_back, state.written) = (Some(!is_written), Some((record.clone(), Deadline::after(LASTS))));
             let readers = nodes.iter().filter(|node| !node.leaves).map(|node| &node.name);
-            is_written && has_fallback && state.copies.are_needed(now, readers, &own, &fallback)
+            is_written && has_own && has_fallback && state.copies.are_needed(now, readers, &own, &fallback)
         };
         // If the partition takes no write, the nodes that need the copy cannot decide anything either.
         let lacks_copy =
@@ -144,6 +152,25 @@ impl Online {
         Ok(online)
     }
 
+    /// As [`Online::nodes`], without a write.
+    pub(super) async fn glance(&self, leaders: &Leaders<'_>) -> Result<LastPresences, StoreError> {
+        let config = &leaders.route.config;
+        let own = async { if self.has_own(leaders) { Some(self.own.glance(leaders).await) } else { None } };
+        let (own, fallback) = match tokio::join!(own, self.fallback.glance(leaders)) {
+            (Some(Ok(own)), fallback) => (own, fallback.unwrap_or_default()),
+            (Some(Err(failed)), Ok(fallback)) if !failed.is_denied => {
+                let is_up = |broker| leaders.metadata.brokers.contains_key(&broker);
+                if !Presences::of_all(&fallback).is_complete(&config.nodes, is_up) {
+                    return Err(failed.into());
+                }
+                (Vec::new(), fallback)
+            }
+            (Some(Err(_)) | None, fallback) => (Vec::new(), fallback?),
+        };
+        let nodes = Vec::from_iter(config.nodes.iter().map(|node| node.name.clone()));
+        Ok(LastPresences::of([&own, &fallback], &nodes, &config.this_node().name, wall_millis()))
+    }
+
     /// Whether the topic of the presences exists, and this node may use it.
     fn has_own(&self, leaders: &Leaders<'_>) -> bool {
         leaders.has_presence_topic() && lock(&self.state).denied_until.is_none_or(Deadline::is_over)
@@ -162,7 +189,11 @@ fn patience(leaders: &Leaders<'_>) -> Deadline {
     Deadline::after(leaders.deadline.left() / 2)
 }
 
-/// When the state in `record` began, if that was before it was written.
-fn since(record: &str) -> Option<i64> {
-    json::parse::<TopicFields>(record.as_bytes(), "the presence").ok()?.since
+/// After a late read of the presences' own topic: whether its leader also has the fallback partition, and is only slow.
+/// If its kernel accepts no connection, this node may be cut off from it, and needs the fallback.
+async fn would_sync_on_slow_broker(leaders: &Leaders<'_>) -> bool {
+    let Some(leader) = leaders.seen(PRESENCE_TOPIC, 0).and_then(|it| it.leader) else { return false };
+    let Some(address) = leaders.metadata.brokers.get(&leader) else { return false };
+    let has_fallback = leaders.seen(TOPIC, FALLBACK).is_some_and(|it| it.replicas.contains(&leader));
+    has_fallback && matches!(timeout(leaders.deadline.left() / 4, dial::connect(address)).await, Ok(Ok(_)))
 }

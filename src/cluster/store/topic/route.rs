@@ -11,12 +11,15 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::client::connection::connector::Connector;
-use crate::client::kafka::bootstrap::{FIRST_REPLY_DIVISOR, connect_to_freshest};
+use crate::client::connection::parallel::first_success;
+use crate::client::kafka::bootstrap::{
+    FIRST_REPLY_DIVISOR, HEAD_START, connect_to_fresh, connect_to_freshest, quickest_metadata,
+};
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::requests::ClusterMetadata;
 use crate::cluster::store::StoreError;
 use crate::cluster::store::topic_settings::trusts_presence_topic;
-use crate::config::Config;
+use crate::config::{Config, Node};
 use crate::logs::lock;
 use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, PartitionSeen, Role};
@@ -47,6 +50,8 @@ struct Kept {
     proven: Option<(String, Deadline, Connector)>,
     /// The addresses in the last metadata.
     brokers: BTreeMap<BrokerId, String>,
+    /// The leader of the presences in the last metadata.
+    presence_leader: Option<BrokerId>,
     failed: Option<Failed>,
 }
 
@@ -97,9 +102,35 @@ impl Route {
             }
         }
         self.forget();
-        let mut client = self.search(deadline).await.map_err(StoreError::NotSent)?;
+        let client = self.search(deadline).await.map_err(StoreError::NotSent)?;
+        // A broker with a slow disk may connect quickly, and then take seconds.
+        let address = client.address().to_owned();
+        let from_another = Box::pin(async {
+            let is_other = |node: &Node| node.listeners.iter().all(|it| it.advertised.to_string() != address);
+            let other = connect_to_fresh(&self.config, deadline, is_other).await.map_err(StoreError::NotSent)?;
+            self.named_by(other, deadline).await
+        });
+        first_success(self.named_by(client, deadline), HEAD_START, from_another).await.map_err(|[error, _]| error)
+    }
+
+    pub(super) async fn named_by(
+        &self,
+        mut client: BrokerClient,
+        deadline: Deadline,
+    ) -> Result<Leaders<'_>, StoreError> {
         let metadata = client.metadata(TOPICS, deadline.left()).await?;
         Ok(self.found(client, metadata, deadline))
+    }
+
+    /// The replicas as the quickest broker names them. It asks no controller, so the leaders may be former ones.
+    pub(super) async fn replicas(&self, deadline: Deadline) -> Result<Leaders<'_>, StoreError> {
+        let answer = quickest_metadata(&self.config, TOPICS, deadline).await;
+        let (client, metadata) = answer.map_err(|error| StoreError::NotSent(error.to_string()))?;
+        Ok(self.found(client, metadata, deadline))
+    }
+
+    pub(super) fn presence_leader(&self) -> Option<BrokerId> {
+        lock(&self.kept).presence_leader
     }
 
     async fn search(&self, deadline: Deadline) -> Result<BrokerClient, String> {
@@ -130,6 +161,7 @@ impl Route {
         kept.idle.retain(|idle| leaders.iter().any(|leader| *leader == idle.address()));
         kept.idle.push(client);
         kept.brokers.clone_from(&metadata.brokers);
+        kept.presence_leader = metadata.topics.get(PRESENCE_TOPIC).and_then(|topic| topic.partitions.first()?.leader);
         Leaders { route: self, metadata, source, connector, deadline }
     }
 
@@ -176,6 +208,13 @@ impl Leaders<'_> {
         Ok(self.route.client(&self.connector, address))
     }
 
+    /// A client for each in-sync replica of a partition.
+    pub(super) fn in_sync(&self, topic: &str, partition: i32) -> Vec<BrokerClient> {
+        let brokers = self.seen(topic, partition).into_iter().flat_map(|it| &it.in_sync);
+        let addresses = brokers.filter_map(|broker| self.metadata.brokers.get(broker));
+        addresses.map(|address| self.route.client(&self.connector, address)).collect()
+    }
+
     /// The error for a partition with this `problem`. It names the brokers that are down or not in sync.
     pub(super) fn unavailable(&self, topic: &str, partition: i32, problem: &str) -> StoreError {
         let name = |broker: &BrokerId| {
@@ -197,7 +236,7 @@ impl Leaders<'_> {
         })
     }
 
-    fn seen(&self, topic: &str, partition: i32) -> Option<&PartitionSeen> {
+    pub(super) fn seen(&self, topic: &str, partition: i32) -> Option<&PartitionSeen> {
         self.metadata.topics.get(topic)?.partitions.iter().find(|it| it.index == partition)
     }
 }
