@@ -44,15 +44,17 @@ pub(super) fn show(mut config: Config, source: &SourceArgs, args: StatusArgs) ->
 fn reading(config: &Config, args: StatusArgs) -> Reading {
     let (mut output, mut errors, mut obstacles) = (String::new(), Vec::new(), None);
     let exit = with_store(config, async |store| {
-        let status = read(config, store, args.json || args.resources, CLUSTER_TIMEOUT).await;
+        // A command that repeats would load the brokers.
+        let is_thorough = !args.json && !args.watch && args.wait.is_none();
+        let standstills = async { if is_thorough { standstill::find(config, Scope::All).await } else { Vec::new() } };
+        let (status, found) =
+            tokio::join!(read(config, store, args.json || args.resources, CLUSTER_TIMEOUT), standstills);
         output = match (args.json, args.watch) {
             (true, true) => status.json().to_string(),
             (true, false) => format!("{:#}", status.json()),
             (false, _) => text(&status, Colours::of_stdout()),
         };
-        // A command that repeats would load the brokers.
-        if !args.json && !args.watch && args.wait.is_none() && !lacks_partitions(&status) {
-            let found = standstill::find(config, Scope::All).await;
+        if is_thorough && !lacks_partitions(&status) {
             output =
                 found.iter().flat_map(cause_lines).fold(output.trim_end().to_owned(), |all, line| all + "\n" + &line);
         }
@@ -190,7 +192,7 @@ fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
     let (leads, behind) = status.partitions_of(node);
     let count = |count: usize| if lacks_partitions(status) { "?".to_owned() } else { count.to_string() };
     let mut row = vec![node.name.to_string(), member, broker, count(leads), count(behind)];
-    row.extend(match (status.presence(node), &status.online_nodes) {
+    row.extend(match (status.last_presence(node), &status.online_nodes) {
         (Some(online), _) => {
             let same = match is_same_configuration(&online.seen.config, &status.config.fingerprint) {
                 Some(true) => "same",
@@ -204,7 +206,11 @@ fn row(status: &ClusterStatus<'_>, node: &Node) -> Row {
             };
             let text = &online.seen.status;
             let summary = if text.is_empty() { health.to_owned() } else { format!("{health}: {text}") };
-            vec![online.seen.version.clone(), same.to_owned(), Span(online.seen.lasting).to_string(), summary]
+            let (lasting, summary) = match status.presence(node) {
+                Some(_) => (Span(online.seen.lasting).to_string(), summary + &online.as_of()),
+                None => ("?".to_owned(), format!("unknown; {} ago: {summary}", Span(online.age))),
+            };
+            vec![online.seen.version.clone(), same.to_owned(), lasting, summary]
         }
         (None, Ok(_)) => ["-", "-", "-", "kafka-node is down or unreachable"].map(str::to_owned).to_vec(),
         (None, Err(_)) => ["?", "?", "?", "cannot be read"].map(str::to_owned).to_vec(),

@@ -6,11 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use crate::checks::{Finding, stray_partitions};
+use crate::checks::{Finding, Weight, stray_partitions};
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::diagnosis::node::{CLOCK_CODE, presences};
 use crate::diagnosis::standstill::{self, Scope};
+use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
+use crate::model::Shortage;
 use crate::report::shortages::{self, NodeShortage};
 use crate::report::status::StatusReport;
 
@@ -20,14 +22,15 @@ use super::status::{certificates, coded, headline, losses, problems, read, reaso
 use super::{Exit, NodePaths, as_running};
 
 /// How long `why` waits for the presences of the other nodes. A cluster whose disks fill is busy.
-const PRESENCES_LIMIT: Duration = Duration::from_secs(3);
+const PRESENCES_LIMIT: Duration = Duration::from_millis(2500);
 /// The same on a node that is not ready: its own reasons matter more, and its cluster may be down.
-const NOT_READY_LIMIT: Duration = Duration::from_secs(1);
+const NOT_READY_LIMIT: Duration = Duration::from_millis(1500);
 /// How long `why` waits for the listing of the log directories.
 const STRAYS_LIMIT: Duration = Duration::from_millis(500);
 
 pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
     let render = |report: &StatusReport| {
+        let report = &with_slowdown_as_cause(report);
         let answer = Answer::collect(node, report);
         match json {
             true => format!("{:#}", answer.as_json()),
@@ -35,6 +38,25 @@ pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
         }
     };
     read(&node.runtime_dir, &render).print()
+}
+
+fn own_slowdown(report: &StatusReport) -> Option<&Shortage> {
+    report.shortages.iter().find(|it| it.is_slowdown())
+}
+
+/// A slow node also replies late and lags behind the controllers. The usual advice for that would mislead.
+fn with_slowdown_as_cause(report: &StatusReport) -> StatusReport {
+    let mut explained = report.clone();
+    let Some(Shortage { code, .. }) = own_slowdown(report) else { return explained };
+    for waiting in &mut explained.waiting_for {
+        let symptom = match waiting.code.as_str() {
+            "controller-silent" | "zookeeper-silent" => &waiting.text,
+            "in-sync-unread" => "it is unknown whether the broker is in sync",
+            _ => continue,
+        };
+        waiting.text = format!("{symptom}, probably because this node is slow ({code})");
+    }
+    explained
 }
 
 /// All that `why` says. Both renderings name each field, so that neither can miss a new one.
@@ -52,14 +74,22 @@ struct Answer<'a> {
 impl<'a> Answer<'a> {
     fn collect(node: &NodePaths, report: &'a StatusReport) -> Answer<'a> {
         let config = node.config.as_ref();
-        let online = match (config, presences_limit(report)) {
-            (Some(config), Some(limit)) => presences(as_running(config), limit),
-            (None, _) | (_, None) => Vec::new(),
-        };
+        // Each of these may take seconds, so they run at the same time.
+        let asked = config.map(as_running).zip(presences_limit(report));
+        let published = spawn(move || asked.map(|(config, limit)| presences(config, limit)));
+        let own = config.cloned();
+        let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
+        let mut standstills = standstills(node, report);
+        let published = published.wait(Deadline::after(PRESENCES_LIMIT)).flatten().unwrap_or_default();
+        if let Some(reason) = published.why_outdated() {
+            let text = format!("the state of the other nodes is unknown: {reason}");
+            standstills.push(Finding::new(Weight::Note, "not-known", text, "run kafka-node why on each node"));
+        }
+        let online = published.parsed();
         Answer {
             report,
-            strays: config.and_then(|config| stray_partitions(config, Deadline::after(STRAYS_LIMIT))),
-            standstills: standstills(node, report),
+            strays: strays.wait(Deadline::after(STRAYS_LIMIT)).flatten(),
+            standstills,
             recover_hint: recover_hint(node, report),
             shortages: all_shortages(report, &online),
             clocks: if report.node.ready { differing_clocks(online.iter()) } else { Vec::new() },
@@ -102,6 +132,10 @@ fn standstills(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
 
 fn recover_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
     report.waiting_for.iter().find(|waiting| waiting.code == "quorum")?;
+    // With a slow disk, only this node's member may have left the quorum.
+    if report.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW) {
+        return None;
+    }
     super::recover::hint(as_running(node.config.as_ref()?))
 }
 
@@ -117,7 +151,8 @@ fn presences_limit(report: &StatusReport) -> Option<Duration> {
 /// This node's report is more recent than its presence.
 fn all_shortages(report: &StatusReport, online: &[OnlineNode]) -> Vec<NodeShortage> {
     let own = report.node.name.as_str();
-    let published = online.iter().map(|it| (it.node.as_str(), it.facts.shortages.as_slice()));
+    let dated = Vec::from_iter(online.iter().map(|it| (it.node.as_str(), it.dated_shortages())));
+    let published = dated.iter().map(|(node, shortages)| (*node, shortages.as_slice()));
     shortages::join([(own, report.shortages.as_slice())].into_iter().chain(published.filter(|(node, _)| *node != own)))
 }
 
@@ -129,8 +164,14 @@ pub(super) fn as_reasons(
     now: SystemTime,
     colours: Colours,
 ) -> String {
-    let mut rows = reasons(report, colours);
-    rows.extend(shortage_rows(shortages, colours));
+    let mut rows = match own_slowdown(report) {
+        Some(_) => {
+            let mut shortages = shortages.to_vec();
+            shortages.sort_by_key(|it| !it.shortage.is_slowdown());
+            [shortage_rows(&shortages, colours), reasons(report, colours)].concat()
+        }
+        None => [reasons(report, colours), shortage_rows(shortages, colours)].concat(),
+    };
     for it in standstills {
         rows.push(vec!["cluster:".to_owned(), coded(&colours.code(it.code), &it.text)]);
         rows.push(vec![String::new(), format!("help: {}", it.remedy)]);
@@ -147,8 +188,6 @@ pub(super) fn as_reasons(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checks::Weight;
-    use crate::model::Shortage;
     use crate::report::status::NodeReport;
 
     fn report(ready: bool) -> StatusReport {
@@ -182,6 +221,20 @@ n1:       heap-full: full
 ";
         assert_eq!(as_reasons(&report(false), &[], &all, SystemTime::UNIX_EPOCH, Colours::Off), text);
         assert_eq!(json!(all[1]), json!({"node": "n1", "code": "disk-fills", "text": "/a fills", "remedy": "look"}));
+    }
+
+    #[test]
+    fn a_slow_node_leads_with_its_slowdown_and_does_not_blame_the_network() {
+        let mut report = report(false);
+        let reasons = json!([{"service": "kafka", "code": "in-sync-unread", "text": "check the network"}]);
+        report.waiting_for = serde_json::from_value(reasons).expect("reasons");
+        assert_eq!(with_slowdown_as_cause(&report), report);
+        report.shortages =
+            [Shortage::HEAP_FULL, Shortage::DISK_SLOW].map(|code| Shortage::new(code, "", code)).to_vec();
+        let report = with_slowdown_as_cause(&report);
+        let text = as_reasons(&report, &[], &all_shortages(&report, &[]), SystemTime::UNIX_EPOCH, Colours::Off);
+        assert!(text.lines().next().is_some_and(|line| line.contains("disk-slow:")), "{text}");
+        assert!(text.contains("in-sync-unread") && !text.contains("network"), "{text}");
     }
 
     #[test]

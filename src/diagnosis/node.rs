@@ -23,11 +23,12 @@ use crate::client::kafka::quorum;
 use crate::client::kafka::rights::DeniedRights;
 use crate::client::kafka::settings::{Resource, Settings};
 use crate::client::zookeeper::acls;
-use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
+use crate::cluster::documents::presence::differing_clocks;
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::preconditions::{empty_member, removed_directories};
 use crate::cluster::safety::snapshot::min_insync;
-use crate::cluster::store::Store;
+use crate::cluster::store::last_known::LastPresences;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::jvm::started;
 use crate::machine::background::{block_on, spawn};
@@ -121,20 +122,20 @@ fn retention_findings(config: Config) -> Vec<Finding> {
 fn clock_findings(config: Config) -> Vec<Finding> {
     let remedy =
         "correct it, and check the time service there: a broker whose clock is ahead deletes records too early";
-    let clocks = differing_clocks(presences(config, LIMIT).iter());
+    let clocks = differing_clocks(presences(config, LIMIT).parsed().iter());
     clocks.into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
 }
 
 /// What the nodes publish; nothing for a single node, or if the cluster does not respond within `limit`. Blocks.
-pub(crate) fn presences(config: Config, limit: Duration) -> Vec<OnlineNode> {
+pub(crate) fn presences(config: Config, limit: Duration) -> LastPresences {
     if config.nodes.len() < 2 {
-        return Vec::new();
+        return LastPresences::default();
     }
     let read = async move || {
         let store = Store::of(&config);
-        let online = store.presences(ALL_BROKERS_LIMIT).await.unwrap_or_default();
-        store.close().await;
-        Vec::from_iter(online.into_iter().flatten())
+        let online = store.glance(&[], REQUEST_TIMEOUT).await.presences;
+        store.close_quickly().await;
+        online.unwrap_or_default()
     };
     block_on(Deadline::after(limit), read).unwrap_or_default()
 }

@@ -84,6 +84,8 @@ pub struct PresenceReport {
     #[serde(rename = "words")]
     pub status: String,
     pub for_seconds: u64,
+    /// How long ago it was published.
+    pub age_seconds: u64,
     pub version: String,
     /// The switch that turns the watchdog off on that node alone.
     pub watchdog_off: Option<WatchdogOff>,

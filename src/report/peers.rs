@@ -19,7 +19,7 @@ use super::figures::Figures;
 use super::status::StatusReport;
 
 /// Time limit for the response of a node. A supervisor responds within 2 s, or returns an error.
-const LIMIT: Duration = Duration::from_secs(3);
+const LIMIT: Duration = Duration::from_millis(2200);
 /// Longest response, in bytes; the same limit as for the control socket.
 const LONGEST: u64 = 1 << 20;
 

@@ -14,6 +14,8 @@
 //!
 //! Effects: sends requests to brokers, ZooKeeper servers and controllers; the clock for time limits.
 
+pub(crate) mod quick;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -69,52 +71,21 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         store.registered(limit.min(REGISTERED_LIMIT)),
         read_topics(deciding, config.this_node().broker, deadline, true, &mut view)
     );
-    let has_controllers = match deciding.kind {
-        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => false,
-        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => true,
-    };
-    if registered.is_ok() && !has_controllers {
-        let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
-        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
-        view.unread.extend(correct_isrs(&store, partitions, deadline).await.err());
-        check_empty(&store, &mut view, deadline).await;
-    }
-    // After the move of the documents, the controllers leave ZooKeeper one after the other.
-    if config.phase() >= Some(MigrationPhase::Copying)
-        && has_controllers
-        && !store.has_moved()
-        && !leads(deciding).await
-    {
-        view.unread.extend(await_written(config, deadline.left().min(WRITE_LIMIT)).await.err());
-    }
+    confirm_topics(config, deciding, &store, registered.is_ok(), deadline, &mut view).await;
     store.close().await;
-    if has_controllers && members.iter().any(|member| member.state == MemberState::NotServing) {
-        // The rest of the view is then that of only one of the clusters.
-        let separate = quorum::separate(deciding, deadline.left()).await;
-        view.unread.splice(..0, separate.map(|reason| format!("{}: {reason}", reason.code())));
-    }
-    view.members = members;
+    add_members(&mut view, deciding, members, deadline.left()).await;
     match registered {
         Ok(mut registered) => {
             // Brokers that use controllers are not registered in ZooKeeper, where the shared documents still are during
             // a migration.
-            if has_controllers {
+            if has_controllers(deciding) {
                 registered.brokers = live;
             }
             add_registered(&mut view, config, registered);
         }
-        Err(error) => {
-            let home = match config.kind {
-                ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => "ZooKeeper",
-                ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => TOPIC,
-            };
-            view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
-            // It is unknown which brokers are registered. Count all of them as registered; the text above reports the
-            // problem.
-            view.brokers = brokers(config, |_| true);
-        }
+        Err(error) => add_store_error(&mut view, config, &error),
     }
-    view.set_aside(&config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect::<Vec<_>>());
+    set_aside_left(&mut view, config);
     view
 }
 
@@ -177,6 +148,62 @@ async fn read_partitions(deciding: &Config, store: &Store, broker: BrokerId, dea
         view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
     }
     view
+}
+
+fn has_controllers(deciding: &Config) -> bool {
+    match deciding.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => false,
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => true,
+    }
+}
+
+/// Compares the topics in `view` with ZooKeeper, if the cluster has one.
+async fn confirm_topics(
+    config: &Config,
+    deciding: &Config,
+    store: &Store,
+    store_responds: bool,
+    deadline: Deadline,
+    view: &mut ClusterSnapshot,
+) {
+    if store_responds && !has_controllers(deciding) {
+        let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
+        let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
+        view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
+        check_empty(store, view, deadline).await;
+    }
+    // After the move of the documents, the controllers leave ZooKeeper one after the other.
+    if config.phase() >= Some(MigrationPhase::Copying)
+        && has_controllers(deciding)
+        && !store.has_moved()
+        && !leads(deciding).await
+    {
+        view.unread.extend(await_written(config, deadline.left().min(WRITE_LIMIT)).await.err());
+    }
+}
+
+async fn add_members(view: &mut ClusterSnapshot, deciding: &Config, members: Vec<MemberSeen>, limit: Duration) {
+    if has_controllers(deciding) && members.iter().any(|member| member.state == MemberState::NotServing) {
+        // The rest of the view is then that of only one of the clusters.
+        let separate = quorum::separate(deciding, limit).await;
+        view.unread.splice(..0, separate.map(|reason| format!("{}: {reason}", reason.code())));
+    }
+    view.members = members;
+}
+
+fn add_store_error(view: &mut ClusterSnapshot, config: &Config, error: &StoreError) {
+    let home = match config.kind {
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => "ZooKeeper",
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => TOPIC,
+    };
+    view.unread.push(format!("cannot list the brokers and nodes registered in {home}: {error}"));
+    // It is unknown which brokers are registered. Count all of them as registered; the text above reports the
+    // problem.
+    view.brokers = brokers(config, |_| true);
+}
+
+fn set_aside_left(view: &mut ClusterSnapshot, config: &Config) {
+    view.set_aside(&config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect::<Vec<_>>());
 }
 
 /// The configuration whose quorum decides about brokers and topics. During a migration that is the controllers, as soon
@@ -330,7 +357,7 @@ async fn read_topics(
         let cluster = client.metadata(None, deadline.left()).await.map_err(|error| error.to_string())?;
         Ok((client, cluster))
     };
-    let (mut client, cluster) = match metadata.await {
+    let (client, cluster) = match metadata.await {
         Ok(metadata) => metadata,
         Err(error) => {
             view.unread.push(error);
@@ -341,7 +368,7 @@ async fn read_topics(
     // In a KRaft cluster, brokers report an arbitrary broker as the controller.
     view.controller = cluster.controller.filter(|_| config.uses_zookeeper());
     let connector = client.connector();
-    let (mut min_insync, reassigning, hidden) = tokio::join!(
+    let (min_insync, reassigning, hidden) = tokio::join!(
         min_insync(&client, &cluster, deadline),
         async {
             if with_reassignments { reassigning(connector, &cluster, deadline).await } else { Ok(Reassigning::new()) }
@@ -353,6 +380,18 @@ async fn read_topics(
         view.unread.push(format!("the partition reassignments are unknown: {error}"));
         Reassigning::new()
     });
+    add_topics(view, client, cluster, min_insync, &reassigning, deadline).await;
+    live
+}
+
+async fn add_topics(
+    view: &mut ClusterSnapshot,
+    mut client: BrokerClient,
+    cluster: ClusterMetadata,
+    mut min_insync: MinInsync,
+    reassigning: &Reassigning,
+    deadline: Deadline,
+) {
     let (mut no_metadata, mut no_min_insync) = (Failed::default(), Failed::default());
     cluster.refused.into_iter().for_each(|(topic, error)| no_metadata.add(topic, &error));
     for (name, mut topic) in cluster.topics {
@@ -379,7 +418,6 @@ async fn read_topics(
             view.unread.push(format!("the {what} of {} could not be read: {}", failed.topics, failed.error));
         }
     }
-    live
 }
 
 /// The topics for which a request failed, and the error message of the first one.

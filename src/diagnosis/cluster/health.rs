@@ -44,7 +44,7 @@ impl ClusterStatus<'_> {
             Some(online) if online.facts.trouble.as_ref().is_some_and(|(code, _)| code == COORDINATOR_FAILED) => {
                 "a coordinator has failed: run kafka-node why there".to_owned()
             }
-            Some(_) if node.roles.has(Role::Kafka) && self.registered(node) != Some(true) => {
+            Some(_) if node.roles.has(Role::Kafka) && self.registered(node) == Some(false) => {
                 "its broker is not registered".to_owned()
             }
             Some(_) => format!("{}: {}", self.config.quorum(), state(member?)),

@@ -88,6 +88,7 @@ impl ClusterStatus<'_> {
                 "well": online.seen.healthy,
                 "words": online.seen.status,
                 "for_seconds": online.seen.lasting.as_secs(),
+                "age_seconds": online.age.as_secs(),
                 "version": online.seen.version,
                 // An unknown configuration counts as the same, because this field has only two values.
                 "same_configuration": is_same_configuration(&online.seen.config, &self.config.fingerprint) != Some(false),

@@ -9,13 +9,16 @@ mod json;
 use std::time::Duration;
 
 use crate::apply::document::{ApplyDoc, Change};
+use crate::client::zookeeper::znode::{LOCK, ROLL, WATCHDOG};
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::safety::snapshot::read_snapshot;
+use crate::cluster::safety::snapshot::quick::{self, QuickSnapshot};
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
-use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
+use crate::cluster::store::last_known::LastPresences;
+use crate::cluster::store::watchdog::switch;
+use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::{Config, Node};
 use crate::model::{PartitionSeen, Role, WatchdogOff};
 use crate::report::peers;
@@ -30,6 +33,9 @@ pub(crate) struct ClusterStatus<'a> {
     pub config: &'a Config,
     pub view: ClusterSnapshot,
     pub online_nodes: Result<Vec<Result<OnlineNode, String>>, StoreError>,
+    last_known: Vec<OnlineNode>,
+    /// Whether it could be read which brokers are registered.
+    knows_brokers: bool,
     pub lock: Result<LockDoc, StoreError>,
     pub roll: Result<Option<RollDoc>, StoreError>,
     pub upgrade: Result<UpgradeDoc, StoreError>,
@@ -44,7 +50,7 @@ pub(crate) struct ClusterStatus<'a> {
     pub reports: Vec<Option<StatusReport>>,
 }
 
-/// Reads the cluster within `limit`; `with_reports` also asks each node over HTTP.
+/// Reads the cluster within `limit`, and writes nothing; `with_reports` also asks each node over HTTP.
 pub(crate) async fn read<'a>(
     config: &'a Config,
     store: &Store,
@@ -52,32 +58,28 @@ pub(crate) async fn read<'a>(
     limit: Duration,
 ) -> ClusterStatus<'a> {
     let reports = async { if with_reports { peers::reports(config).await } else { Vec::new() } };
-    let (view, online_nodes, lock, roll, upgrade, apply, watchdog, reports) = tokio::join!(
-        read_snapshot(config, limit),
-        store.presences(REQUEST_TIMEOUT),
-        store.read_lock(REQUEST_TIMEOUT),
-        store.read_roll(REQUEST_TIMEOUT),
-        store.read::<UpgradeDoc>(REQUEST_TIMEOUT),
-        store.read::<ApplyDoc>(REQUEST_TIMEOUT),
-        store.read_watchdog(REQUEST_TIMEOUT),
-        reports
-    );
+    let (snapshot, reports) = tokio::join!(quick::read(config, store, limit), reports);
+    store.close_quickly().await;
+    let QuickSnapshot { view, knows_brokers, shared } = snapshot;
+    let now = wall_clock();
     let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
     let under_replicated =
         partitions().filter(|it| it.replicas.iter().any(|broker| !it.in_sync.contains(broker))).count();
     let offline_partitions = partitions().filter(|it| it.leader.is_none()).count();
     ClusterStatus {
         config,
-        watchdog,
-        online_nodes,
-        lock,
-        roll,
-        upgrade,
-        apply,
+        knows_brokers,
+        watchdog: shared.document(WATCHDOG).map(|it| switch(&it.text).filter(|off| !off.has_expired(&now))),
+        online_nodes: shared.current().map(|it| it.nodes.iter().map(|(_, online)| online.clone()).collect()),
+        last_known: shared.presences.as_ref().map(LastPresences::parsed).unwrap_or_default(),
+        lock: shared.parsed(LOCK, LockDoc::parse),
+        roll: shared.parsed(ROLL, RollDoc::parse_optional),
+        upgrade: shared.parsed(UpgradeDoc::PATH, UpgradeDoc::parse),
+        apply: shared.parsed(ApplyDoc::PATH, ApplyDoc::parse),
         under_replicated,
         offline_partitions,
         view,
-        now: wall_clock(),
+        now,
         reports,
     }
 }
@@ -95,8 +97,14 @@ impl ClusterStatus<'_> {
 
     /// What runs out on any node. It is no obstacle.
     pub(crate) fn shortages(&self) -> Vec<NodeShortage> {
-        let online = self.config.nodes.iter().filter_map(|node| self.presence(node));
-        shortages::join(online.map(|it| (it.node.as_str(), it.facts.shortages.as_slice())))
+        let known = self.config.nodes.iter().filter_map(|node| self.last_presence(node));
+        let dated = Vec::from_iter(known.map(|it| (it.node.as_str(), it.dated_shortages())));
+        shortages::join(dated.iter().map(|(node, shortages)| (*node, shortages.as_slice())))
+    }
+
+    /// As [`ClusterStatus::presence`], but also while no node can publish a new one.
+    pub(crate) fn last_presence(&self, node: &Node) -> Option<&OnlineNode> {
+        self.last_known.iter().find(|online| online.node == node.name)
     }
 
     pub(crate) fn member(&self, node: &Node) -> Option<MemberState> {
@@ -106,7 +114,7 @@ impl ClusterStatus<'_> {
     pub(crate) fn registered(&self, node: &Node) -> Option<bool> {
         // If the registrations could not be read, the view counts all brokers as registered.
         let registration = self.view.brokers.iter().find(|broker| broker.node == node.name)?;
-        self.online_nodes.is_ok().then_some(registration.registered)
+        self.knows_brokers.then_some(registration.registered)
     }
 
     /// The number of partitions that the broker leads, and of its replicas that are out of sync.

@@ -9,18 +9,26 @@ mod transactions;
 
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use crate::checks::{Finding, Weight};
-use crate::client::kafka::bootstrap::connect_to_any;
-use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
+use crate::client::connection::parallel::in_parallel;
+use crate::client::kafka::bootstrap::{Unanswered, quickest_metadata};
+use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::requests::ClusterMetadata;
+use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, PartitionId, PartitionSeen, Role};
+use crate::model::{BrokerId, PartitionId, PartitionSeen, Role, Shortage};
 
 /// For all queries, and for the first answer of a broker.
 pub(crate) const LIMIT: Duration = Duration::from_secs(6);
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
+/// For all queries while a broker is slow, so that `why` and `status --cluster` end within 3 s.
+const PATIENCE: Duration = Duration::from_millis(1900);
+/// A broker that takes longer for a small request is slow.
+const SILENT_AFTER: Duration = Duration::from_millis(1500);
 
 /// What to look for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,14 +48,11 @@ pub(crate) fn find_blocking(config: &Config, scope: Scope) -> Vec<Finding> {
 
 pub(crate) async fn find(config: &Config, scope: Scope) -> Vec<Finding> {
     let deadline = Deadline::after(LIMIT);
-    let Ok(mut client) = connect_to_any(config, Deadline::after(FIRST_LIMIT), |_| true).await else {
-        return Vec::new();
-    };
-    let metadata = match client.metadata(None, FIRST_LIMIT * 2).await {
-        Ok(metadata) => metadata,
-        Err(error) if scope == Scope::All && matches!(error.kind, KafkaErrorKind::TimedOut(_)) => {
-            let text = format!("cannot determine whether a partition stands still: {error}");
-            return vec![Finding::new(Weight::Note, "not-known", text, "try again")];
+    let patience = Deadline::after(PATIENCE);
+    let (client, metadata) = match quickest_metadata(config, None, deadline).await {
+        Ok(answer) => answer,
+        Err(Unanswered::Request(error)) if scope == Scope::All && error.is_timeout() => {
+            return vec![not_known(&error.to_string(), "try again")];
         }
         Err(_) => return Vec::new(),
     };
@@ -55,15 +60,55 @@ pub(crate) async fn find(config: &Config, scope: Scope) -> Vec<Finding> {
     match scope {
         Scope::Replicas => replicas::findings(cluster).await,
         Scope::Transactions => transactions::findings(cluster).await,
-        Scope::All => {
-            let found = tokio::join!(
-                replicas::findings(cluster),
-                transactions::findings(cluster),
-                retention::findings(cluster)
-            );
-            [found.0, found.1, found.2].concat()
-        }
+        Scope::All => Box::pin(find_all(cluster, patience)).await,
     }
+}
+
+/// If a broker is slow, this returns what is known when the `patience` ends.
+async fn find_all(cluster: &Cluster<'_>, patience: Deadline) -> Vec<Finding> {
+    let mut found: [Vec<Finding>; 3] = Default::default();
+    let [of_replicas, of_transactions, of_retention] = &mut found;
+    let search = async {
+        tokio::join!(
+            async { *of_replicas = replicas::findings(cluster).await },
+            async { *of_transactions = transactions::findings(cluster).await },
+            async { *of_retention = retention::findings(cluster).await }
+        )
+    };
+    let slow = tokio::select! {
+        _ = search => None,
+        Some(node) = slow_node(cluster, patience) => Some(node),
+    };
+    let note = slow.map(|node| not_known(&format!("the broker on {node} is slow"), "run kafka-node why on that node"));
+    found.into_iter().flatten().chain(note).collect()
+}
+
+/// The only node whose broker does not respond, or one that reports a slow disk. Returns when the `patience` has ended.
+async fn slow_node(cluster: &Cluster<'_>, patience: Deadline) -> Option<String> {
+    // Most searches have ended by then.
+    sleep(patience.left().saturating_sub(SILENT_AFTER)).await;
+    let pings = cluster.metadata.brokers.keys().filter_map(|&broker| {
+        let mut client = cluster.client_of(broker)?;
+        Some(async move { client.metadata(Some(&[]), SILENT_AFTER).await.err()?.is_timeout().then_some(broker) })
+    });
+    let pings = Vec::from_iter(pings);
+    let presences = async {
+        let store = Store::of(cluster.config);
+        let online = store.last_presences(SILENT_AFTER).await;
+        store.close_quickly().await;
+        online.unwrap_or_default()
+    };
+    let (silent, online, ()) = tokio::join!(in_parallel(pings.into_iter()), presences, sleep(patience.left()));
+    if let [broker] = Vec::from_iter(silent.into_iter().flatten().flatten())[..] {
+        return Some(cluster.name(broker));
+    }
+    let sick = online.iter().find(|it| it.facts.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW))?;
+    Some(sick.node.to_string())
+}
+
+fn not_known(reason: &str, remedy: &str) -> Finding {
+    let text = format!("cannot determine whether a partition stands still: {reason}");
+    Finding::new(Weight::Note, "not-known", text, remedy)
 }
 
 struct Cluster<'a> {

@@ -13,7 +13,7 @@ use crate::checks::{Finding, Weight};
 use crate::client::kafka::damage::Soundness;
 use crate::client::kafka::settings::Resource;
 use crate::cluster::safety::snapshot::ask_controller;
-use crate::cluster::store::Store;
+use crate::cluster::store::{Procedure, Store};
 use crate::machine::deadline::Deadline;
 use crate::membership::moves::lag::{Lag, Reassignment, Throttle, is_listed};
 use crate::membership::moves::{Cause, Key};
@@ -49,7 +49,7 @@ pub(super) async fn findings(cluster: &Cluster<'_>) -> Vec<Finding> {
     add_offline(cluster, &ends, &mut lags).await;
     add_damage(cluster, &ends, &mut lags).await;
     add_standstills(cluster, &long, &ends, &mut lags).await;
-    store.close().await;
+    store.close_quickly().await;
     // One finding for each kind of cause and broker.
     let mut groups: BTreeMap<(BrokerId, &str), (Cause, &Lag, usize)> = BTreeMap::new();
     for lag in &lags {
@@ -85,8 +85,8 @@ async fn behind_for_long(cluster: &Cluster<'_>, store: &Store, lags: &[Lag]) -> 
     if !lags.iter().any(|lag| lag.is_up) {
         return Vec::new();
     }
-    let online = store.presences(cluster.limit()).await.unwrap_or_default();
-    let unwell = Vec::from_iter(online.into_iter().flatten().filter(|it| !it.seen.healthy && it.seen.lasting >= LONG));
+    let online = store.last_presences(cluster.limit()).await.unwrap_or_default();
+    let unwell = Vec::from_iter(online.into_iter().filter(|it| !it.seen.healthy && it.seen.lasting >= LONG));
     let nodes = cluster.config.nodes_with(Role::Kafka).filter(|node| unwell.iter().any(|it| it.node == node.name));
     nodes.map(|node| node.broker).collect()
 }
@@ -100,7 +100,7 @@ async fn add_reassignments(cluster: &Cluster<'_>, store: &Store, lags: &mut [Lag
     if targets.is_empty() {
         return Some(());
     }
-    let doc = store.read::<ApplyDoc>(cluster.limit()).await;
+    let doc = store.glance(&[ApplyDoc::PATH], cluster.limit()).await.parsed(ApplyDoc::PATH, ApplyDoc::parse);
     let is_applying = doc.map_or(true, |doc| doc.change.is_some_and(|change| change.is_active(None)));
     for lag in lags.iter_mut().filter(|lag| targets.get(&lag.of).is_some_and(|it| it.contains(&lag.broker))) {
         lag.reassignment = Some(if is_applying { Reassignment::OfApply } else { Reassignment::OfOperator });

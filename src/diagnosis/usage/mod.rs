@@ -132,9 +132,9 @@ async fn presences(config: &Config) -> Result<Vec<OnlineNode>, String> {
         return Ok(Vec::new());
     }
     let store = Store::of(config);
-    let online = store.presences(LIMIT * 2).await;
+    let online = store.last_presences(LIMIT * 2).await;
     let _ = timeout(LIMIT / 3, store.close()).await;
-    Ok(online.map_err(|error| error.to_string())?.into_iter().flatten().collect())
+    online.map_err(|error| error.to_string())
 }
 
 async fn ask_brokers(config: &Config) -> Result<Brokers, String> {

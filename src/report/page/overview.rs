@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::documents::lock::Holder;
+use crate::cluster::documents::presence::OVERDUE;
 use crate::cluster::documents::roll::{Step, StepState};
 use crate::model::{Presence, SafetyMessage, Shortage, Span, service_label};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
@@ -63,6 +64,8 @@ pub(super) struct Overview<'a> {
     rows: Vec<Row>,
     /// How old the state of the other nodes is, or why it is unknown.
     read: Result<String, SafetyMessage>,
+    /// The state of the cluster is much older than the report of this node.
+    is_old: bool,
 }
 
 struct Row {
@@ -77,6 +80,7 @@ struct Row {
 
 impl<'a> Overview<'a> {
     pub(super) fn new(local: &'a StatusReport, read: Option<&ClusterRead>) -> Overview<'a> {
+        let is_old = read.is_some_and(|read| read.age > OVERDUE);
         let (cluster, read) = match read {
             Some(ClusterRead { report: Ok(report), age, .. }) => (Some(Arc::clone(report)), Ok(Span(*age).to_string())),
             Some(ClusterRead { report: Err(error), .. }) => (None, Err(error.clone())),
@@ -85,7 +89,7 @@ impl<'a> Overview<'a> {
         let read = read.map_err(|text| SafetyMessage { code: "view-unread".to_owned(), text });
         let cluster = cluster.unwrap_or_else(|| Arc::new(without_read(local)));
         let rows = cluster.nodes.iter().filter(|node| !node.left).map(|node| Row::new(node, local, &cluster)).collect();
-        Overview { local, cluster, rows, read }
+        Overview { local, cluster, rows, read, is_old }
     }
 
     fn shortages(&self) -> Vec<NodeShortage> {
@@ -185,6 +189,11 @@ impl<'a> Overview<'a> {
         if let Err(reason) = &self.read {
             html.reason(&reason.code, format!("the state of the other nodes is unknown: {}", reason.text));
         }
+        if let Ok(age) = &self.read
+            && self.is_old
+        {
+            html.reason("view-unread", format!("this is the cluster as of {age} ago; kafka-node is reading it again"));
+        }
         html.tag("</ul></header>\n");
         self.cluster.progress.iter().for_each(|work| progress::render(html, work));
         html.tag("<section class=\"card\"><div class=\"title\"><h2>Nodes</h2>\n");
@@ -246,7 +255,12 @@ impl<'a> Overview<'a> {
             }
             html.tag("</ul>");
         }
-        let cells = [member(node), self.kafka(node), self.out_of_sync(node), disk(node), release(node), version(node)];
+        let [member, kafka, out_of_sync] = match self.is_old && node.name == self.local.node.name {
+            // They could contradict the state beside them, which is current.
+            true => std::array::from_fn(|_| (Level::Unknown, "unknown".to_owned())),
+            false => [member(node), self.kafka(node), self.out_of_sync(node)],
+        };
+        let cells = [member, kafka, out_of_sync, disk(node), release(node), version(node)];
         for (at, (head, (level, text))) in heads.iter().skip(2).zip(cells).enumerate() {
             html.tag("</td>").cell(head, at >= 2);
             // A planned restart explains everything in the row except for a full disk.
@@ -267,7 +281,9 @@ impl<'a> Overview<'a> {
             Some(true) if node.controller == true => (Level::Good, "registered, controller"),
             Some(true) => (Level::Good, "registered"),
             Some(false) => (Level::Bad, "not registered"),
-            None if has_broker || !self.is_read() => (Level::Unknown, "unknown"),
+            None if has_broker || !self.is_read() || (node.report.is_none() && !self.knows_partitions()) => {
+                (Level::Unknown, "unknown")
+            }
             None => (Level::Good, "\u{2013}"),
         };
         (level, text.to_owned())
@@ -349,7 +365,11 @@ impl Row {
                 (level, report.node.state.clone(), Some(ago(&report.node.since, &report.figures.at)))
             }
             (None, Some(presence)) => {
-                let lasting = Span(Duration::from_secs(presence.for_seconds)).to_string();
+                let mut lasting = Span(Duration::from_secs(presence.for_seconds)).to_string();
+                let age = Duration::from_secs(presence.age_seconds);
+                if age > OVERDUE {
+                    lasting = format!("{lasting} (as of {} ago)", Span(age));
+                }
                 let (level, state) = match (presence.healthy, presence.status.as_str()) {
                     (true, _) => (Level::Good, "healthy"),
                     (false, Presence::STOPPING) => (Level::Busy, "stopping"),

@@ -358,3 +358,16 @@ fn the_page_says_where_the_watchdog_is_off_or_has_no_budget() {
         ],
     );
 }
+
+#[test]
+fn what_is_old_has_its_age_and_does_not_stand_beside_the_current_state() {
+    let mut seen = cluster();
+    seen["nodes"][0]["registered"] = json!(false);
+    seen["nodes"][1]["report"] = Value::Null;
+    seen["nodes"][1]["presence"]["age_seconds"] = json!(25);
+    check(Some(Ok(seen.clone())), &["not registered", "healthy for 1h 0m (as of 25 s ago)"]);
+    let own: StatusReport = serde_json::from_value(report("kafkanode1")).expect("a report");
+    let report = Ok(Arc::new(serde_json::from_value(seen).expect("a report")));
+    let page = render(&own, Some(&ClusterRead { age: Duration::from_secs(21), report }), None);
+    assert!(page.contains("the cluster as of 21 s ago") && !page.contains("not registered"), "{page}");
+}

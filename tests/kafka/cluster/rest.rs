@@ -81,6 +81,14 @@ pub fn rest(bed: &Bed) {
         let online = async || store.presences(LIMIT).await.expect("read").into_iter().flatten().collect::<Vec<_>>();
         assert_eq!(online().await.iter().filter(|node| node.seen.healthy).count(), 3);
 
+        until("a diagnosis without a synced write", async || {
+            let ends = async || [end((FALLBACK.0, 0)).await, end(FALLBACK).await];
+            let before = ends().await;
+            let is_answered = say(bed, 1, &["status", "--cluster"]).0 && say(bed, 1, &["why"]).0;
+            (is_answered && ends().await == before).then_some(())
+        })
+        .await;
+
         // Each regular read of the documents writes a presence.
         until("an answer to apply between two regular reads", async || {
             let from = end(PRESENCES).await;
