@@ -51,6 +51,7 @@ fn with_slowdown_as_cause(report: &StatusReport) -> StatusReport {
     for waiting in &mut explained.waiting_for {
         let symptom = match waiting.code.as_str() {
             "controller-silent" | "zookeeper-silent" => &waiting.text,
+            "quorum" if code == Shortage::DISK_SLOW => &waiting.text,
             "in-sync-unread" => "it is unknown whether the broker is in sync",
             _ => continue,
         };
@@ -143,6 +144,8 @@ fn recover_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
 fn presences_limit(report: &StatusReport) -> Option<Duration> {
     match report.node.ready {
         true => Some(PRESENCES_LIMIT),
+        // A slow member may be the only one that has left the quorum.
+        false if own_slowdown(report).is_some() => Some(NOT_READY_LIMIT),
         false if report.waiting_for.iter().any(|waiting| waiting.code == "quorum") => None,
         false => Some(NOT_READY_LIMIT),
     }
