@@ -17,6 +17,7 @@ pub mod model;
 pub mod plan;
 pub mod recover;
 pub mod report;
+pub mod resources;
 pub mod space;
 pub mod start_guard;
 pub mod supervisor;

@@ -29,6 +29,7 @@ const FOLDERS: &[&str] = &[
     "jvm",
     "space",
     "report",
+    "resources",
     "preflight",
     "workflow",
     "upgrade/stages",

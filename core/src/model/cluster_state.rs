@@ -105,15 +105,34 @@ pub struct NodeFacts {
 
 /// After this many milliseconds by the node's clock, facts that are otherwise the same are written to ZooKeeper again.
 const FACTS_LAST: u64 = 5 * 60_000;
+/// The same for facts with `resources`.
+const RESOURCES_LAST: u64 = 60_000;
+/// Where the classes of a disk's write time begin, in microseconds. A node with a slow disk compares itself by them.
+const WRITE_CLASSES: [u64; 3] = [0, 20_000, 100_000];
 
 impl NodeFacts {
     /// Whether these facts need not replace the `stored` ones. A jump of the clock replaces them at once.
     pub fn is_like(&self, stored: &NodeFacts) -> bool {
+        let lifetime = if self.resources.is_some() { RESOURCES_LAST } else { FACTS_LAST };
         let is_recent = match (self.sent_at, stored.sent_at) {
-            (Some(now), Some(then)) => now.abs_diff(then) < FACTS_LAST,
+            (Some(now), Some(then)) => now.abs_diff(then) < lifetime,
             (now, then) => now == then,
         };
-        is_recent && *stored == NodeFacts { sent_at: stored.sent_at, ..self.clone() }
+        is_recent && self.steady_part() == stored.steady_part()
+    }
+
+    /// Without the figures that change all the time: with ZooKeeper each change costs a synced write.
+    fn steady_part(&self) -> NodeFacts {
+        let class = |micros| WRITE_CLASSES.into_iter().rfind(|start| *start <= micros);
+        let coarse = |usage: &ResourceUse| ResourceUse {
+            disk_write_micros: usage.disk_write_micros.and_then(class),
+            ..ResourceUse::default()
+        };
+        let mut facts = NodeFacts { sent_at: None, resources: self.resources.as_ref().map(coarse), ..self.clone() };
+        for slowdown in facts.shortages.iter_mut().filter(|it| it.is_slowdown()) {
+            *slowdown = Shortage::new(&slowdown.code, "", "");
+        }
+        facts
     }
 
     /// A sentence for each JVM that has gone back.

@@ -29,6 +29,7 @@ pub mod checksum;
 mod cluster_state;
 pub mod controllers;
 mod denial;
+mod disk_times;
 pub mod documents;
 mod exit;
 mod fields;
@@ -62,6 +63,7 @@ pub use cluster_state::{
 };
 pub(crate) use denial::MOST_NAMED;
 pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};
+pub use disk_times::{DeviceRequests, ProbeTimes};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use fields::Fields;
 pub use id::{BrokerId, DirectoryId, MyId, NodeName, Role, Roles, RunFact, RunId, SessionId};
