@@ -92,7 +92,10 @@ impl<'a> Answer<'a> {
             strays: strays.wait(Deadline::after(STRAYS_LIMIT)).flatten(),
             standstills,
             recover_hint: recover_hint(node, report),
-            shortages: all_shortages(report, &online),
+            shortages: shortages::with_overloads(
+                all_shortages(report, &online),
+                &config.map(shortages::brokers).unwrap_or_default(),
+            ),
             clocks: if report.node.ready { differing_clocks(online.iter()) } else { Vec::new() },
         }
     }

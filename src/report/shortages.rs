@@ -4,7 +4,25 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::model::{DiskUse, NodeFacts, Shortage, Span};
+use crate::config::Config;
+use crate::model::{DiskUse, NodeFacts, Role, Shortage, Span};
+
+/// For each slowdown: what all brokers do, and the remedy if that of a single node does not fit.
+const OVERLOADS: [(&str, &str, Option<&str>); Shortage::SLOWDOWNS.len()] = [
+    (
+        Shortage::DISK_SLOW,
+        "wait for their disks",
+        Some("run kafka-node disks for the topics that grow; slow their producers, or add brokers or faster disks"),
+    ),
+    (Shortage::CPU_STARVED, "lack processor time", None),
+    (Shortage::SWAPPING, "lack memory", None),
+    (Shortage::LONG_COLLECTIONS, "pause for garbage collections", None),
+    (
+        Shortage::PACKET_LOSS,
+        "lose packets",
+        Some("run ip -s link on the nodes, and check the bandwidth and the switches between them"),
+    ),
+];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct NodeShortage {
@@ -43,6 +61,26 @@ pub(crate) fn join<'a>(nodes: impl IntoIterator<Item = (&'a str, &'a [Shortage])
     all
 }
 
+/// Replaces each slowdown that all `brokers` have by one line about the cluster: no single node is its cause.
+pub(crate) fn with_overloads(mut all: Vec<NodeShortage>, brokers: &[&str]) -> Vec<NodeShortage> {
+    for (code, suffer, remedy) in OVERLOADS {
+        let is_of = |it: &NodeShortage, broker: &str| it.shortage.code == code && it.node.as_deref() == Some(broker);
+        let alike: Option<Vec<_>> = brokers.iter().map(|broker| all.iter().find(|it| is_of(it, broker))).collect();
+        let Some([first, _, ..]) = alike.as_deref() else { continue };
+        let text =
+            format!("all {} brokers {suffer} ({code}); on {}, {}", brokers.len(), first.place(), first.shortage.text);
+        let shortage = Shortage::new(Shortage::CLUSTER_OVERLOADED, text, remedy.unwrap_or(&first.shortage.remedy));
+        all.retain(|it| !brokers.iter().any(|broker| is_of(it, broker)));
+        all.insert(all.partition_point(|it| it.node.is_none()), NodeShortage { node: None, shortage });
+    }
+    all
+}
+
+/// The nodes that [`with_overloads`] compares.
+pub(crate) fn brokers(config: &Config) -> Vec<&str> {
+    config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(|node| node.name.as_str()).collect()
+}
+
 /// Each shortage with its remedy, unless the next one has the same.
 pub(crate) fn with_help(all: &[NodeShortage]) -> impl Iterator<Item = (&NodeShortage, Option<&str>)> {
     all.iter().enumerate().map(|(at, it)| {
@@ -56,6 +94,7 @@ pub(crate) fn with_help(all: &[NodeShortage]) -> impl Iterator<Item = (&NodeShor
 pub(crate) fn state(shortages: &[Shortage]) -> Option<&'static str> {
     match shortages {
         [] => None,
+        _ if shortages.iter().any(Shortage::is_slowdown) => Some("slow"),
         _ if shortages.iter().any(is_of_node) => Some("at risk"),
         _ => Some("producers slowed"),
     }
@@ -63,8 +102,12 @@ pub(crate) fn state(shortages: &[Shortage]) -> Option<&'static str> {
 
 /// The free share of a node's fullest disk. Its `disks` are more recent, but earlier releases do not publish them.
 pub(crate) fn free_percent(facts: &NodeFacts) -> Option<u8> {
+    least_free_percent(&facts.disks).or(facts.disk_free_percent)
+}
+
+pub(crate) fn least_free_percent(disks: &[DiskUse]) -> Option<u8> {
     let percent = |disk: &DiskUse| (100.0 * disk.free as f64 / disk.size as f64).round() as u8;
-    facts.disks.iter().filter(|disk| disk.size > 0).map(percent).min().or(facts.disk_free_percent)
+    disks.iter().filter(|disk| disk.size > 0).map(percent).min()
 }
 
 /// When the first of these disks is full, as the end of a sentence; empty if none fills.
@@ -77,4 +120,25 @@ pub(crate) fn time_left<'a>(disks: impl IntoIterator<Item = &'a DiskUse>) -> Str
 
 fn is_of_node(shortage: &Shortage) -> bool {
     shortage.code != Shortage::BRAKE_ON
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_all_of_several_brokers_have_is_an_overload() {
+        for code in Shortage::SLOWDOWNS {
+            let slow = [Shortage::new(code, "", "")];
+            let lines = |brokers: &[&str]| {
+                let all = with_overloads(join([("n1", &slow[..]), ("n2", &slow[..]), ("n3", &[][..])]), brokers);
+                Vec::from_iter(all.into_iter().map(|it| it.shortage.code))
+            };
+            assert_eq!(lines(&["n1", "n2"]), [Shortage::CLUSTER_OVERLOADED]);
+            for brokers in [&["n1", "n2", "n3"][..], &["n1", "n2", "unknown"], &["n1"], &[]] {
+                assert_eq!(lines(brokers), [code, code]);
+            }
+            assert_eq!(state(&slow), Some("slow"));
+        }
+    }
 }

@@ -27,6 +27,8 @@ impl Shortage {
     pub const SWAPPING: &str = "swapping";
     pub const LONG_COLLECTIONS: &str = "long-collections";
     pub const PACKET_LOSS: &str = "packet-loss";
+    /// No node publishes it. It stands for a slowdown that all brokers have.
+    pub const CLUSTER_OVERLOADED: &str = "cluster-overloaded";
     /// What slows clients now. The other codes are about what will run out.
     pub const SLOWDOWNS: [&str; 5] =
         [Self::DISK_SLOW, Self::CPU_STARVED, Self::SWAPPING, Self::LONG_COLLECTIONS, Self::PACKET_LOSS];

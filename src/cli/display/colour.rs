@@ -13,7 +13,7 @@ const STATES: [(AnsiColor, &str); 4] = [
     (AnsiColor::Green, "ready,healthy,leader,follower,observer,standalone,registered,controller,ok,yes"),
     (
         AnsiColor::Yellow,
-        "waiting,starting,up,stopping,terminating,not healthy,differs,warning,would wait,at risk,producers slowed",
+        "waiting,starting,up,stopping,terminating,not healthy,differs,warning,would wait,at risk,slow,producers slowed",
     ),
     (
         AnsiColor::Red,

@@ -99,7 +99,8 @@ impl ClusterStatus<'_> {
     pub(crate) fn shortages(&self) -> Vec<NodeShortage> {
         let known = self.config.nodes.iter().filter_map(|node| self.last_presence(node));
         let dated = Vec::from_iter(known.map(|it| (it.node.as_str(), it.dated_shortages())));
-        shortages::join(dated.iter().map(|(node, shortages)| (*node, shortages.as_slice())))
+        let all = shortages::join(dated.iter().map(|(node, shortages)| (*node, shortages.as_slice())));
+        shortages::with_overloads(all, &shortages::brokers(self.config))
     }
 
     /// As [`ClusterStatus::presence`], but also while no node can publish a new one.

@@ -93,7 +93,9 @@ impl<'a> Overview<'a> {
     }
 
     fn shortages(&self) -> Vec<NodeShortage> {
-        shortages::join(self.rows.iter().map(|row| (row.node.name.as_str(), shortages_of(&row.node))))
+        let all = shortages::join(self.rows.iter().map(|row| (row.node.name.as_str(), shortages_of(&row.node))));
+        let brokers = self.rows.iter().filter(|row| row.node.registered.is_some());
+        shortages::with_overloads(all, &Vec::from_iter(brokers.map(|row| row.node.name.as_str())))
     }
 
     /// The most urgent facts in one line, with their level.
@@ -131,9 +133,15 @@ impl<'a> Overview<'a> {
         if shortages.iter().any(|it| it.shortage.code == Shortage::BRAKE_ON) {
             parts.push("producers are slowed".to_owned());
         }
-        let at_risk = Vec::from_iter(BTreeSet::from_iter(shortages.iter().filter_map(|it| it.node.as_deref())));
-        if !at_risk.is_empty() {
-            parts.push(format!("{} of {all} nodes {} at risk", at_risk.len(), is(&at_risk)));
+        if shortages.iter().any(|it| it.shortage.code == Shortage::CLUSTER_OVERLOADED) {
+            parts.push("the cluster is overloaded".to_owned());
+        }
+        let (slowdowns, risks): (Vec<_>, Vec<_>) = shortages.iter().partition(|it| it.shortage.is_slowdown());
+        for (shortages, state) in [(slowdowns, "slow"), (risks, "at risk")] {
+            let nodes = Vec::from_iter(BTreeSet::from_iter(shortages.iter().filter_map(|it| it.node.as_deref())));
+            if !nodes.is_empty() {
+                parts.push(format!("{} of {all} nodes {} {state}", nodes.len(), is(&nodes)));
+            }
         }
         let worst = self.rows.iter().map(|row| row.level.max(urgency(&row.node))).max().unwrap_or(Level::Unknown);
         let level = match (count.offline, count.under_replicated) {
