@@ -29,6 +29,7 @@ mod mutation_tests;
 pub mod preflight;
 pub mod recover;
 pub mod report;
+pub(crate) mod resources;
 pub mod runtime;
 pub mod security;
 pub mod setup;

@@ -1,5 +1,5 @@
 //! Reads the performance counters of a JVM (garbage collections, heap, safepoints) from `hsperfdata_USER/PID` in
-//! `/tmp`. The hang detection (`runtime::probes`), `runtime::heap` and `report::figures` use them.
+//! `/tmp`. The hang detection (`runtime::probes`), `resources` and `report::figures` use them.
 //!
 //! Every user can write to `/tmp`, so a file name there proves nothing. The directory and the file must belong to the
 //! supervisor's user or to the user of that process. The reader does not follow links and reads regular files only. A
@@ -59,13 +59,14 @@ pub fn read(tmp: &Path, pid: i32) -> Option<JvmCounters> {
     find(tmp, pid, parse)
 }
 
-/// As [`read`], for the heap.
-pub(crate) fn read_heap(tmp: &Path, pid: i32) -> Option<HeapSample> {
+/// As [`read`], for the heap and the time in collections.
+pub(crate) fn read_heap(tmp: &Path, pid: i32) -> Option<(HeapSample, Duration)> {
     find(tmp, pid, |bytes| {
         let readings = readings(bytes)?;
-        let JvmCounters { heap_used, heap_max, collections, .. } = readings.counters()?;
+        let JvmCounters { heap_used, heap_max, collections, collecting, .. } = readings.counters()?;
         let [young, ..] = readings.collectors;
-        Some(HeapSample { used: heap_used, max: heap_max, old_collections: collections - young.invocations })
+        let heap = HeapSample { used: heap_used, max: heap_max, old_collections: collections - young.invocations };
+        Some((heap, collecting))
     })
 }
 

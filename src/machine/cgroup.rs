@@ -1,5 +1,5 @@
 //! The limits of memory and CPU that cgroups (version 1 and 2) set for a process. `host` reads them for the plan;
-//! `jvm::exit_evidence` needs the directory of the memory cgroup.
+//! `jvm::exit_evidence` needs the directory of the memory cgroup, and `resources` those that limit the CPU.
 //!
 //! Effects: reads `/proc` and `/sys/fs/cgroup`.
 
@@ -10,6 +10,7 @@ use std::path::{Component, Path, PathBuf};
 
 use super::host::HostRoot;
 use super::mounts::{Mount, mounts};
+use super::process_counters::bounded;
 
 /// The lowest limits of this process's cgroups (version 1 and 2) and of all their visible parents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,13 +40,7 @@ pub(super) fn limits(root: &HostRoot) -> Limits {
             for name in ["memory.limit_in_bytes", "memory.max", "memory.high"] {
                 limits.memory = tighter(limits.memory, read(name).and_then(|text| bytes(&text)));
             }
-            let version_1 = || Some((read("cpu.cfs_quota_us")?, read("cpu.cfs_period_us")?));
-            let quota = version_1().and_then(|(quota, period)| cpus(&quota, &period));
-            let version_2 = read("cpu.max").and_then(|text| {
-                let (quota, period) = text.trim().split_once(' ')?;
-                cpus(quota, period)
-            });
-            limits.cpus = tighter(tighter(limits.cpus, quota), version_2);
+            limits.cpus = tighter(limits.cpus, CpuQuota::read(&directory).and_then(CpuQuota::whole_cpus));
         }
     }
     limits
@@ -54,15 +49,66 @@ pub(super) fn limits(root: &HostRoot) -> Limits {
 /// The cgroup directory that accounts for the memory of `pid`: in version 1 if that has the memory controller,
 /// otherwise in version 2. If the cgroup itself is not visible, as in a container, this is the mount point.
 pub(crate) fn memory_directory(root: &HostRoot, pid: i32) -> Option<PathBuf> {
-    let memberships = fs::read(root.at(format!("/proc/{pid}/cgroup"))).map(|bytes| memberships(&bytes)).ok()?;
+    let listed = fs::read(root.at(format!("/proc/{pid}/cgroup"))).ok()?;
+    hierarchy(root, &listed, "memory")?.into_iter().next()
+}
+
+/// The cgroups that can limit the CPU of a process. The mounts are read again only if the process has moved.
+#[derive(Debug, Default)]
+pub(crate) struct CpuCgroups {
+    listed: Vec<u8>,
+    directories: Vec<PathBuf>,
+}
+
+impl CpuCgroups {
+    pub(crate) fn of(&mut self, root: &HostRoot, pid: i32) -> &[PathBuf] {
+        let listed = bounded(&root.at(format!("/proc/{pid}/cgroup"))).unwrap_or_default();
+        if listed != self.listed
+            && let Some(directories) = hierarchy(root, &listed, "cpu")
+        {
+            *self = CpuCgroups { listed, directories };
+        }
+        &self.directories
+    }
+}
+
+/// The CPU time that a cgroup gets in each period, both in microseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CpuQuota {
+    pub time: u64,
+    pub period: u64,
+}
+
+impl CpuQuota {
+    /// `None` for -1 and "max", which mean no quota.
+    pub(crate) fn read(directory: &Path) -> Option<CpuQuota> {
+        let read = |name: &str| fs::read_to_string(directory.join(name)).ok();
+        let number = |text: &str| text.trim().parse::<u64>().ok().filter(|number| *number > 0);
+        if let Some(version_2) = read("cpu.max") {
+            let (time, period) = version_2.trim().split_once(' ')?;
+            return Some(CpuQuota { time: number(time)?, period: number(period)? });
+        }
+        Some(CpuQuota { time: number(&read("cpu.cfs_quota_us")?)?, period: number(&read("cpu.cfs_period_us")?)? })
+    }
+
+    /// Rounded up.
+    fn whole_cpus(self) -> Option<u32> {
+        u32::try_from(self.time.div_ceil(self.period)).ok()
+    }
+}
+
+/// The directories of a process's cgroup with this controller, and of its parents. `listed` is `/proc/PID/cgroup`.
+fn hierarchy(root: &HostRoot, listed: &[u8], controller: &str) -> Option<Vec<PathBuf>> {
+    let memberships = memberships(listed);
     let mounts = mounts(root).ok()?;
-    let memory = |membership: &&Membership| membership.controllers.iter().any(|name| name == "memory");
+    let version_1 = |membership: &&Membership| membership.controllers.iter().any(|name| name == controller);
     let version_2 = |membership: &&Membership| membership.controllers.is_empty();
-    let candidates = [memberships.iter().find(memory), memberships.iter().find(version_2)];
-    candidates.into_iter().flatten().find_map(|membership| {
+    let candidates = [memberships.iter().find(version_1), memberships.iter().find(version_2)];
+    let found = candidates.into_iter().flatten().find_map(|membership| {
         let mount = mounts.iter().find(|mount| is_mount_of(mount, membership))?;
-        Some(root.at(directories(mount, &membership.path).into_iter().next()?))
-    })
+        Some(directories(mount, &membership.path))
+    });
+    Some(found.into_iter().flatten().map(|directory| root.at(directory)).collect())
 }
 
 fn tighter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
@@ -74,13 +120,6 @@ fn tighter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
 
 fn bytes(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|limit| *limit > 0 && *limit < UNLIMITED)
-}
-
-/// Whole CPUs of a quota, rounded up; `None` for -1 and "max", which mean no quota.
-fn cpus(quota: &str, period: &str) -> Option<u32> {
-    let quota: u64 = quota.trim().parse().ok().filter(|quota| *quota > 0)?;
-    let period: u64 = period.trim().parse().ok().filter(|period| *period > 0)?;
-    u32::try_from(quota.div_ceil(period)).ok()
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! Finds out whether the disk of a directory completes writes: a small synced write, which may block for ever.
-//! `runtime::probes` calls it for the data directories of the running JVMs.
+//! `runtime::probes` calls it for the data directories of the running JVMs, and `resources` reads the times.
 //!
 //! A child process writes ([`serve`]), because a process can neither exit nor `exec` while one of its threads waits for
 //! a disk. It reads one directory a line from stdin, and exits at the end of that.
@@ -33,7 +33,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{DeviceActivity, ProcessState};
+use crate::model::{DeviceActivity, DeviceRequests, ProbeTimes, ProcessState};
 use crate::supervisor::policy::{DISK_AGAIN, PROGRESS_BYTES};
 
 use super::background::{Worker, spawn};
@@ -56,14 +56,28 @@ const LONGEST_REST: Duration = Duration::from_secs(60);
 const LONG_QUIET: Duration = Duration::from_secs(5);
 
 /// Fields of a block device's file `stat`.
+const COMPLETED_READS: usize = 0;
 const COMPLETED_WRITES: usize = 4;
+const WRITE_MILLIS: usize = 7;
 const IN_FLIGHT: usize = 8;
+
+/// How many writes to a directory are remembered.
+const TIMED_WRITES: usize = 4;
 
 /// The hidden command of the child.
 const COMMAND: &str = "probe-disks";
 
 /// A directory whose write is pending, the time since the last sign of life of its disk, and what its device does.
 pub type Pending = (PathBuf, Duration, DeviceActivity);
+
+/// How long the writes to a directory of the JVM `pid` take.
+#[derive(Debug)]
+pub struct Timing {
+    pub path: PathBuf,
+    pub pid: i32,
+    pub device: Option<u64>,
+    pub probes: ProbeTimes,
+}
 
 /// The writes in progress. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -83,12 +97,22 @@ struct Directory {
     device: Option<u64>,
     /// When the write that is pending was requested.
     requested: Option<Instant>,
-    /// The child has begun that write. A child that does not run says nothing about the disk.
-    has_begun: bool,
+    /// When the child began that write. A child that does not run says nothing about the disk.
+    begun: Option<Instant>,
     /// Since when that write has waited without a sign of life of the disk, and the counter of such signs.
     quiet: Option<(Instant, u64)>,
     /// After a write: until when the disk may rest, and how many writes the device had completed at the last look.
     rest: Option<(Deadline, u64)>,
+    history: History,
+}
+
+/// The writes during one run of a JVM.
+#[derive(Debug, Default)]
+struct History {
+    /// `None` if no JVM uses the directory.
+    pid: Option<i32>,
+    times: Vec<Duration>,
+    last_end: Option<Instant>,
 }
 
 /// What the child reports about the write to a directory.
@@ -97,7 +121,8 @@ enum Step {
     Begun,
     /// Only if it differs from that of the last write: each report wakes a thread of the supervisor.
     Device(u64),
-    Ended,
+    /// With the time that the disk took.
+    Ended(Duration),
 }
 
 /// What a probe uses of the machine; tests replace it.
@@ -117,10 +142,23 @@ impl Disks {
         self.probe_on(Machine { start: start_child, completed_writes, process }, used, limit)
     }
 
+    /// Of the directories of the last probe, once a write has begun there.
+    pub fn timings(&self) -> Vec<Timing> {
+        let since = |at: Option<Instant>| at.map_or(Duration::ZERO, |at| at.elapsed());
+        let timing = |(path, directory): (&PathBuf, &Directory)| {
+            let Directory { device, begun, history, .. } = directory;
+            begun.or(history.last_end)?;
+            let probes =
+                ProbeTimes { ended: history.times.clone(), age: since(history.last_end), pending: since(*begun) };
+            Some(Timing { path: path.clone(), pid: history.pid?, device: *device, probes })
+        };
+        self.lock().directories.iter().filter_map(timing).collect()
+    }
+
     /// Waits up to `limit` for all writes. The error is a directory whose write has begun and not ended. Blocks.
     pub fn finish(&self, limit: Duration) -> Result<(), PathBuf> {
         let state = self.wait(limit, |state| state.directories.values().any(|it| it.requested.is_some()));
-        state.directories.iter().find(|(_, it)| it.has_begun).map_or(Ok(()), |(path, _)| Err(path.clone()))
+        state.directories.iter().find(|(_, it)| it.begun.is_some()).map_or(Ok(()), |(path, _)| Err(path.clone()))
     }
 
     /// Ends the child, and waits up to `limit` for its exit. Blocks.
@@ -133,35 +171,44 @@ impl Disks {
     }
 
     fn probe_on(&self, machine: Machine, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<Pending> {
-        self.request(machine, used.keys());
+        self.request(machine, used);
         let is_pending = |state: &State, path| state.directories.get(path).is_some_and(|it| it.requested.is_some());
         let mut state = self.wait(limit, |state| used.keys().any(|path| is_pending(state, path)));
-        let pending = state.directories.iter_mut().filter(|(_, it)| it.has_begun).filter_map(|(path, directory)| {
-            let pid = *used.get(path)?;
-            let of_jvm = || (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
-            let completed = directory.device.and_then(machine.completed_writes);
-            let signs = completed.or_else(|| Some(of_jvm()?.storage_bytes));
-            let before = directory.quiet.map(|(_, before)| before);
-            let noise = if completed.is_some() { 0 } else { PROGRESS_BYTES };
-            directory.quiet = signs.map(|signs| (quiet_since(directory.quiet, signs, noise, Instant::now()), signs));
-            let device = match completed {
-                None => DeviceActivity::Unknown,
-                Some(_) if before.is_some() && before != signs => DeviceActivity::Busy,
-                Some(_) => DeviceActivity::Quiet,
-            };
-            Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed()), device))
-        });
+        let pending =
+            state.directories.iter_mut().filter(|(_, it)| it.begun.is_some()).filter_map(|(path, directory)| {
+                let pid = *used.get(path)?;
+                let of_jvm = || (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
+                let completed = directory.device.and_then(machine.completed_writes);
+                let signs = completed.or_else(|| Some(of_jvm()?.storage_bytes));
+                let before = directory.quiet.map(|(_, before)| before);
+                let noise = if completed.is_some() { 0 } else { PROGRESS_BYTES };
+                directory.quiet =
+                    signs.map(|signs| (quiet_since(directory.quiet, signs, noise, Instant::now()), signs));
+                let device = match completed {
+                    None => DeviceActivity::Unknown,
+                    Some(_) if before.is_some() && before != signs => DeviceActivity::Busy,
+                    Some(_) => DeviceActivity::Quiet,
+                };
+                Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed()), device))
+            });
         pending.collect()
     }
 
-    fn request<'a>(&self, machine: Machine, paths: impl Iterator<Item = &'a PathBuf>) {
+    fn request(&self, machine: Machine, used: &BTreeMap<PathBuf, i32>) {
         let mut state = self.lock();
         if state.writer.is_none() && !state.is_closed {
             state.writer = self.start(machine).ok();
         }
         let State { writer: Some(writer), directories, .. } = &mut *state else { return };
-        for path in paths {
+        for (path, directory) in directories.iter_mut() {
+            if directory.history.pid != used.get(path).copied() {
+                directory.history = History::default();
+                directory.rest = None;
+            }
+        }
+        for (path, pid) in used {
             let directory = directories.entry(path.clone()).or_default();
+            directory.history.pid = Some(*pid);
             if directory.requested.is_some() {
                 continue;
             }
@@ -200,15 +247,21 @@ impl Disks {
         let mut state = self.lock();
         let directory = state.directories.entry(path).or_default();
         match step {
-            Step::Begun => directory.has_begun = true,
+            Step::Begun => directory.begun = Some(Instant::now()),
             Step::Device(device) => directory.device = Some(device),
-            Step::Ended => {
+            Step::Ended(time) => {
                 let took = directory.requested.map_or(Duration::ZERO, |at| at.elapsed());
                 let pause = (took * REST_FACTOR).min(LONGEST_REST);
                 // A shorter rest is over before the next probe.
                 let completed = directory.device.filter(|_| pause >= DISK_AGAIN).and_then(machine.completed_writes);
                 let rest = completed.map(|completed| (Deadline::after(pause), completed));
-                *directory = Directory { device: directory.device, rest, ..Directory::default() };
+                let mut history = std::mem::take(&mut directory.history);
+                if history.times.len() == TIMED_WRITES {
+                    history.times.remove(0);
+                }
+                history.times.push(time);
+                history.last_end = Some(Instant::now());
+                *directory = Directory { device: directory.device, rest, history, ..Directory::default() };
                 drop(state); // or the probe would wake up only to wait for the lock
                 self.0.1.notify_all();
             }
@@ -312,13 +365,26 @@ fn answer(
             {
                 report(Step::Device(device));
             }
-            let _ = write(&path);
-            report(Step::Ended);
+            report(Step::Ended(timed(|| drop(write(&path)))));
         });
         if !worker.has_thread() {
             return; // the next probe starts another child
         }
     }
+}
+
+/// How long `work` takes, without this thread's waits for a core: a starved processor must not look like a slow disk.
+fn timed(work: impl FnOnce()) -> Duration {
+    let file = PathBuf::from(format!("/proc/self/task/{}/schedstat", nix::unistd::gettid()));
+    let queued = || {
+        let text = String::from_utf8(process_counters::bounded(&file).ok()?).ok()?;
+        text.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
+    };
+    let before = queued();
+    let began = Instant::now();
+    work();
+    let took = began.elapsed();
+    took.saturating_sub(queued().zip(before).map_or(Duration::ZERO, |(after, before)| after.saturating_sub(before)))
 }
 
 /// Writes and syncs the file in `directory`.
@@ -352,9 +418,24 @@ fn completed_writes(device: u64) -> Option<u64> {
     counter(device, COMPLETED_WRITES)
 }
 
+/// `None` as for [`completed_writes`].
+pub(crate) fn requests(device: u64) -> Option<DeviceRequests> {
+    let counters = counters(device)?;
+    let field = |at: usize| counters.get(at).copied();
+    Some(DeviceRequests {
+        reads: field(COMPLETED_READS)?,
+        writes: field(COMPLETED_WRITES)?,
+        write_millis: field(WRITE_MILLIS)?,
+    })
+}
+
 fn counter(device: u64, field: usize) -> Option<u64> {
+    counters(device)?.get(field).copied()
+}
+
+fn counters(device: u64) -> Option<Vec<u64>> {
     let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
-    stat.split_whitespace().nth(field)?.parse().ok()
+    Some(stat.split_whitespace().map_while(|word| word.parse().ok()).collect())
 }
 
 #[cfg(test)]
@@ -428,8 +509,22 @@ mod tests {
         let device = |_: &Path| Ok(LOOKS.fetch_add(1, Ordering::SeqCst) / 2);
         answer("\"/data\"\n".repeat(3).as_bytes(), theirs, device, |_| Ok(()));
         let step = |line: io::Result<String>| serde_json::from_str::<(PathBuf, Step)>(&line.unwrap()).unwrap().1;
-        let steps = Vec::from_iter(BufReader::new(ours).lines().map(step));
-        assert_eq!(format!("{steps:?}"), "[Begun, Device(0), Ended, Begun, Ended, Begun, Device(1), Ended]");
+        let name = |step| if matches!(step, Step::Ended(_)) { "Ended".to_owned() } else { format!("{step:?}") };
+        let steps = Vec::from_iter(BufReader::new(ours).lines().map(step).map(name));
+        assert_eq!(steps.join(", "), "Begun, Device(0), Ended, Begun, Ended, Begun, Device(1), Ended");
+    }
+
+    #[test]
+    fn only_the_last_times_of_the_present_jvm_are_kept() {
+        let disks = Disks::default();
+        let machine = Machine { start: |it| writer(it, |_| Ok(())), ..WORKING };
+        let kept = [1, 1, 1, 1, 1, 2].map(|pid| {
+            disks.probe_on(machine, &BTreeMap::from([(PathBuf::from("/data"), pid)]), AMPLE);
+            disks.timings()[0].probes.ended.len()
+        });
+        assert_eq!(kept, [1, 2, 3, 4, 4, 1]);
+        disks.probe_on(machine, &BTreeMap::new(), AMPLE);
+        assert!(disks.timings().is_empty());
     }
 
     #[test]

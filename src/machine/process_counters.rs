@@ -118,6 +118,8 @@ pub struct Stat {
     pub state: char,
     /// Field 5: the process group.
     pub group: i32,
+    /// Field 12: page faults that needed a disk.
+    pub major_faults: u64,
     /// Fields 14 and 15: user and system CPU time of all threads.
     pub cpu: Duration,
     /// Field 20: number of threads.
@@ -148,6 +150,7 @@ impl Stat {
         Some(Stat {
             state: fields.first()?.chars().next().filter(char::is_ascii_alphabetic)?,
             group: fields.get(2)?.parse().ok()?,
+            major_faults: fields.get(9)?.parse().ok()?,
             cpu: Duration::from_millis(user.saturating_add(system).saturating_mul(1000 / TICKS)),
             threads: fields.get(17)?.parse().ok()?,
             start_time: fields.get(19)?.parse().ok()?,
@@ -173,7 +176,8 @@ fn storage_bytes(io: &[u8]) -> Option<u64> {
 
 /// Reads at most [`FILE_CAP`] bytes of a file.
 pub(crate) fn bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // These files tell no size, and an empty buffer would be filled in many small reads.
+    let mut bytes = Vec::with_capacity(4096);
     fs::File::open(path)?.take(FILE_CAP).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

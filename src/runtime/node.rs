@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use kafka_node_core::space::reminders::Reminders;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep_until, timeout};
 
@@ -28,7 +29,7 @@ use crate::membership::had_replicas;
 use crate::membership::voters::replace;
 use crate::model::{
     DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
-    StopCause, UpgradeSeen,
+    Shortage, StopCause, UpgradeSeen,
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
@@ -47,8 +48,10 @@ use super::min_insync::LoweredMinimums;
 use super::old_port::OldPortWatch;
 use super::probes::Probes;
 use super::reporter::Reporter;
+use super::resources::ResourceWatch;
 use super::safety_metric::SafetyMetric;
 use super::secrets;
+use super::shortages;
 use super::signal::SignalRequest;
 use super::space::SpaceWatch;
 use super::voters::VoterFaults;
@@ -113,6 +116,8 @@ pub(super) struct Node {
     facts: Facts,
     minimums: LoweredMinimums,
     space: SpaceWatch,
+    resources: ResourceWatch,
+    reminders: Reminders,
     old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
     /// This supervisor has seen a replica on its broker.
@@ -131,6 +136,8 @@ enum Wakeup {
     Advanced,
     /// The watch over the disks has news.
     Space,
+    /// The watch over the resources has news.
+    Resources,
     /// A timeout that the supervisor requested.
     Time,
     /// The regular heartbeat, on which systemd's watchdog depends.
@@ -210,6 +217,8 @@ impl Node {
         tokio::spawn(secrets::reload_on_arrival(Arc::clone(&plan)));
         Ok(Node {
             space: SpaceWatch::new(Arc::clone(&plan), reporter.child.clone(), reporter.clock),
+            resources: ResourceWatch::new(Arc::clone(&plan), reporter.clock, probes.disks.clone()),
+            reminders: Reminders::default(),
             old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             supervisor,
             children,
@@ -287,11 +296,18 @@ impl Node {
                     self.supervisor.read_documents(self.reporter.clock.now());
                     status_outdated = true;
                 }
+                Wakeup::Resources => {
+                    if self.resources.take_new_codes() {
+                        self.log_shortages();
+                        self.supervisor.read_documents(self.reporter.clock.now());
+                        status_outdated = true;
+                    }
+                }
                 Wakeup::Time => self.supervisor.handle_timeout(self.reporter.clock.now()),
                 Wakeup::Tick => {
                     self.refresh_facts();
                     self.refresh_voters();
-                    self.refresh_space();
+                    self.refresh_watches();
                     self.follow_space();
                     self.minimums.refresh(
                         &self.plan.config.paths.state_dir,
@@ -319,6 +335,9 @@ impl Node {
                 self.reporter.log(severity, None, text);
             }
         }
+        if matches!(event, Event::Disks { .. }) {
+            self.resources.follow_probe();
+        }
         self.supervisor.handle_event(self.reporter.clock.now(), event);
     }
 
@@ -339,6 +358,8 @@ impl Node {
         report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
         report.figures.gate = self.safety.last();
         self.space.add_to_report(&mut report);
+        report.figures.resources = self.resources.current();
+        report.shortages = self.shortages();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
         let measured =
@@ -359,23 +380,28 @@ impl Node {
         }
     }
 
-    fn refresh_space(&mut self) {
+    fn refresh_watches(&mut self) {
+        let view = self.supervisor.view(self.reporter.clock.now());
         let may_brake = self.plan.config.disks.brake && !self.watchdog.is_off();
-        self.space.refresh(
-            &self.supervisor.view(self.reporter.clock.now()),
-            may_brake,
-            self.watchdog.switched_off_at(),
-        );
+        self.space.refresh(&view, may_brake, self.watchdog.switched_off_at());
+        self.resources.refresh(&view, self.space.free_percent());
     }
 
     fn follow_space(&mut self) {
-        let now = self.reporter.clock.now();
-        for (severity, text) in self.space.take_lines(now) {
+        self.log_shortages();
+        if self.space.take_new_room() {
+            self.supervisor.room_was_made(self.reporter.clock.now());
+        }
+    }
+
+    fn log_shortages(&mut self) {
+        for (severity, text) in self.reminders.lines(self.reporter.clock.now(), &self.shortages()) {
             self.reporter.log(severity, None, text);
         }
-        if self.space.take_new_room() {
-            self.supervisor.room_was_made(now);
-        }
+    }
+
+    fn shortages(&self) -> Vec<Shortage> {
+        [self.space.shortages(), self.resources.shortages()].concat()
     }
 
     fn refresh_facts(&mut self) {
@@ -445,6 +471,7 @@ impl Node {
         tokio::select! {
             () = advanced => Wakeup::Advanced,
             () = self.space.news() => Wakeup::Space,
+            () = self.resources.news() => Wakeup::Resources,
             Some(event) = self.events.recv() => Wakeup::Event(event),
             event = self.probes.next() => Wakeup::Event(event),
             asked = self.reporter.signals.next() => Wakeup::Signal(asked),
@@ -535,6 +562,8 @@ impl Node {
                         old_port,
                         certificate,
                         trouble: self.reporter.trouble(),
+                        shortages: self.shortages(),
+                        resources: self.resources.current(),
                         sent_at,
                         ..facts
                     };
@@ -572,7 +601,7 @@ impl Node {
                 // A broker that has just become ready must not wait for the next tick to publish its release.
                 self.refresh_facts();
                 if matches!(notice, Notice::BrokerReady { .. } | Notice::Exited { .. }) {
-                    self.refresh_space();
+                    self.refresh_watches();
                 }
                 self.wall(&notice);
             }
@@ -641,7 +670,7 @@ impl Node {
     fn show(&mut self) {
         let now = self.reporter.clock.now();
         let mut view = self.view(now);
-        self.space.add_to_status_line(&mut view);
+        shortages::add_to_status_line(&self.shortages(), &mut view);
         self.reporter.show(&view);
         if view.partitions.is_some_and(|it| it.replicas > 0) && !std::mem::replace(&mut self.had_replicas, true) {
             self.write(had_replicas::mark);

@@ -1,6 +1,6 @@
-//! Runs the watch over the disks and the heaps on a thread of its own, and passes its findings to the loop.
+//! Runs the watch over the disks on a thread of its own, and passes its findings to the loop.
 //!
-//! Effects: through `space` and `heap`, measures and keeps the reserves; starts children in danger; sleeps between
+//! Effects: through `space`, measures and keeps the reserves; starts children in danger; sleeps between
 //! two rounds in danger.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use kafka_node_core::space::disk::Sample;
 use kafka_node_core::space::look::{Look, Place};
-use kafka_node_core::space::reminders::Reminders;
 use kafka_node_core::space::watch::{Change, Circumstances, Findings, Site, Watch};
 use tokio::sync::Notify;
 
 use crate::logs::lock;
 use crate::machine::background::{Pending, Worker};
 use crate::machine::clock::Clock;
-use crate::model::{BrakeFacts, DiskUse, Moment, NodeFacts, Priority, Role, ServiceState, Shortage};
+use crate::model::{BrakeFacts, DiskUse, Moment, NodeFacts, Role, ServiceState, Shortage};
 use crate::plan::Plan;
+use crate::report::shortages::least_free_percent;
 use crate::report::status::StatusReport;
 use crate::space::{reserve, sample};
 use crate::supervisor::NodeView;
 
 use super::child::Child;
-use super::heap::Heaps;
+use super::shortages::codes;
 
 /// A reserve would take the time that the brake needs from a disk with fewer seconds left.
 const TOO_LATE_FOR_RESERVE: u64 = 90;
@@ -37,7 +37,6 @@ pub(super) struct SpaceWatch {
     /// Not a thread of the runtime: the supervisor would wait for that when it exits.
     worker: Worker,
     rounds: Option<Pending<()>>,
-    reminders: Reminders,
     rooms_made: u32,
 }
 
@@ -54,7 +53,6 @@ struct Supervised {
     are_all_ready: bool,
     /// Of the watchdog, since 1970.
     switched_off_at: Option<Duration>,
-    jvms: Vec<(Role, i32)>,
 }
 
 struct Machine {
@@ -62,8 +60,6 @@ struct Machine {
     child: Child,
     clock: Clock,
     shared: Arc<Shared>,
-    heaps: Heaps,
-    full_heaps: Vec<Shortage>,
 }
 
 impl SpaceWatch {
@@ -72,20 +68,12 @@ impl SpaceWatch {
         let voters = config.nodes_with(config.quorum()).map(|node| node.broker).collect();
         let watch = Watch::new(Place { broker: config.this_node().broker, voters });
         let shared = Arc::<Shared>::default();
-        let machine = Machine {
-            plan,
-            child,
-            clock,
-            shared: Arc::clone(&shared),
-            heaps: Heaps::default(),
-            full_heaps: Vec::new(),
-        };
+        let machine = Machine { plan, child, clock, shared: Arc::clone(&shared) };
         SpaceWatch {
             shared,
             watch: Arc::new(Mutex::new((watch, machine))),
             worker: Worker::default(),
             rounds: None,
-            reminders: Reminders::default(),
             rooms_made: 0,
         }
     }
@@ -101,9 +89,6 @@ impl SpaceWatch {
             supervised.circumstances.are_writes_refused =
                 view.partitions.is_some_and(|it| it.offline > 0 || it.under_min_isr > Some(0));
             supervised.switched_off_at = switched_off_at;
-            // A combined JVM is named after its broker, which comes last.
-            supervised.jvms = view.services.iter().rev().filter_map(|it| Some((it.role, it.pid?))).collect();
-            supervised.jvms.dedup_by_key(|(_, pid)| *pid);
         }
         if self.rounds.as_ref().is_some_and(Pending::is_running) {
             return;
@@ -133,35 +118,26 @@ impl SpaceWatch {
         std::mem::replace(&mut self.rooms_made, made) != made
     }
 
-    /// The lines for the journal.
-    pub(super) fn take_lines(&mut self, now: Moment) -> Vec<(Priority, String)> {
-        self.reminders.lines(now, &lock(&self.shared.findings).shortages)
+    pub(super) fn shortages(&self) -> Vec<Shortage> {
+        lock(&self.shared.findings).shortages.clone()
     }
 
-    /// Only the codes, because the figures change all the time.
-    pub(super) fn add_to_status_line(&self, view: &mut NodeView) {
-        let findings = lock(&self.shared.findings);
-        let mut codes = codes(&findings);
-        codes.sort_unstable();
-        codes.dedup();
-        if !codes.is_empty() {
-            view.status += &format!("; {}: see kafka-node why", codes.join(", "));
-        }
+    /// Of the fullest disk.
+    pub(super) fn free_percent(&self) -> Option<u8> {
+        least_free_percent(&lock(&self.shared.findings).disks)
     }
 
     pub(super) fn add_to_report(&self, report: &mut StatusReport) {
         let findings = lock(&self.shared.findings).clone();
-        report.shortages = findings.shortages;
         report.figures.space = findings.disks;
         report.figures.brake = findings.brake.quota;
     }
 
     pub(super) fn add_to_facts(&self, facts: &mut NodeFacts) {
-        let Findings { disks, shortages, brake, rooms_made: _ } = lock(&self.shared.findings).clone();
+        let Findings { disks, brake, .. } = lock(&self.shared.findings).clone();
         // With ZooKeeper each change costs a write.
         let rounded = |disk: DiskUse| DiskUse { free: disk.free - disk.free % (disk.size / 100).max(1), ..disk };
         facts.disks = disks.into_iter().map(rounded).collect();
-        facts.shortages = shortages;
         facts.brake = (brake != BrakeFacts::default()).then_some(brake);
     }
 }
@@ -179,7 +155,6 @@ impl Site for Machine {
 
     fn sample(&mut self) -> Vec<Sample> {
         let supervised = self.supervised();
-        self.full_heaps = self.heaps.sample(self.clock.now(), &supervised.jvms);
         let mut samples = sample::take(&self.plan.config);
         for sample in &mut samples {
             let is_too_late = |it: &DiskUse| {
@@ -208,17 +183,14 @@ impl Site for Machine {
         self.child.end_throttle().inspect_err(|error| tracing::debug!(%error, "cannot look for a rescue's throttle"))
     }
 
-    fn publish(&mut self, mut findings: Findings) {
-        findings.shortages.extend(self.full_heaps.iter().cloned());
+    fn publish(&mut self, findings: Findings) {
         let mut known = lock(&self.shared.findings);
-        if known.brake != findings.brake || known.rooms_made != findings.rooms_made || codes(&known) != codes(&findings)
+        if known.brake != findings.brake
+            || known.rooms_made != findings.rooms_made
+            || codes(&known.shortages) != codes(&findings.shortages)
         {
             self.shared.news.notify_one();
         }
         *known = findings;
     }
-}
-
-fn codes(findings: &Findings) -> Vec<&str> {
-    findings.shortages.iter().map(|it| it.code.as_str()).collect()
 }

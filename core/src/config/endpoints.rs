@@ -35,7 +35,7 @@ impl Endpoint {
     }
 
     /// Whether the host means another machine on each node.
-    fn is_local(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         let address = self.host.trim_matches(['[', ']']).parse::<IpAddr>();
         let label = self.host.split('.').next().unwrap_or_default().to_ascii_lowercase();
         address.is_ok_and(|address| address.to_canonical().is_loopback())
