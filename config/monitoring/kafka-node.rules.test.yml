@@ -283,6 +283,38 @@ tests:
       - {alertname: KafkaDiskFills, eval_time: 719m}
       - {alertname: KafkaDiskFills, eval_time: 1079m}
       - {alertname: KafkaDiskFull, eval_time: 719m}
+  # First one broker is slow, then both. The third node has no broker.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_service_up{instance=\"a:9645\",service=\"kafka\"}", values: "1x6"}
+      - {series: "kafka_node_service_up{instance=\"b:9645\",service=\"kafka\"}", values: "1x6"}
+      - {series: "kafka_node_service_up{instance=\"c:9645\",service=\"controller\"}", values: "1x6"}
+      - {series: "kafka_node_shortage{instance=\"a:9645\",shortage=\"disk-slow\"}", values: "1x6"}
+      - {series: "kafka_node_shortage{instance=\"b:9645\",shortage=\"disk-slow\"}", values: "_ _ _ 1x3"}
+    alert_rule_test:
+      - alertname: KafkaNodeSlow
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "shortage": "disk-slow", "severity": "critical"}
+            exp_annotations: {summary: "disk-slow on a:9645 slows the clients; run kafka-node why on any node for the remedy"}
+      - {alertname: KafkaClusterOverloaded, eval_time: 2m}
+      - {alertname: KafkaNodeShortage, eval_time: 2m}
+      - alertname: KafkaClusterOverloaded
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {"shortage": "disk-slow", "severity": "warning"}
+            exp_annotations: {summary: "disk-slow on all brokers: the cluster is overloaded; run kafka-node why on any node for the remedy"}
+      - {alertname: KafkaNodeSlow, eval_time: 5m}
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_waiting_seconds{instance=\"a:9645\",service=\"kafka\",reason=\"taken-out\"}", values: "_ 5 stale"}
+    alert_rule_test:
+      - alertname: KafkaBrokerTakenOut
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "service": "kafka", "reason": "taken-out", "severity": "critical"}
+            exp_annotations: {summary: "kafka-node has stopped the broker on a:9645, because its disk slowed the cluster; run kafka-node why on that node for its path"}
+      - {alertname: KafkaBrokerTakenOut, eval_time: 2m}
   # All nodes report the brake, which is one alert.
   - interval: 1m
     input_series:

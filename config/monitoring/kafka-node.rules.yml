@@ -92,9 +92,29 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} has less than 2 % free; run kafka-node why on that node for the remedy"}
       - alert: KafkaNodeShortage
-        expr: kafka_node_shortage{shortage!~"brake-.*"} == 1
+        expr: kafka_node_shortage{shortage!~"brake-.*|disk-slow|cpu-starved|swapping|long-collections|packet-loss"} == 1
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.shortage }} on {{ $labels.instance }}; run kafka-node why on any node for the remedy"}
+      - alert: KafkaClusterOverloaded
+        # Several brokers have the same slowdown, and none lacks it.
+        expr: >-
+          (count without (instance) (kafka_node_shortage{shortage=~"disk-slow|cpu-starved|swapping|long-collections|packet-loss"}
+          and on (instance) kafka_node_service_up{service="kafka"}) > 1)
+          == ignoring (shortage) group_left () count without (instance, service) (kafka_node_service_up{service="kafka"})
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.shortage }} on all brokers: the cluster is overloaded; run kafka-node why on any node for the remedy"}
+      - alert: KafkaNodeSlow
+        expr: >-
+          kafka_node_shortage{shortage=~"disk-slow|cpu-starved|swapping|long-collections|packet-loss"} == 1
+          unless ignoring (instance, alertname, alertstate, severity) ALERTS{alertname="KafkaClusterOverloaded"}
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.shortage }} on {{ $labels.instance }} slows the clients; run kafka-node why on any node for the remedy"}
+      - alert: KafkaBrokerTakenOut
+        expr: kafka_node_waiting_seconds{reason="taken-out"}
+        labels: {severity: critical}
+        annotations: {summary: "kafka-node has stopped the broker on {{ $labels.instance }}, because its disk slowed the cluster; run kafka-node why on that node for its path"}
       - alert: KafkaProducersSlowed
         expr: max without (instance, shortage) (kafka_node_shortage{shortage="brake-on"}) == 1
         labels: {severity: critical}
