@@ -15,7 +15,7 @@ pub(super) fn text(status: &ClusterStatus<'_>, colours: Colours) -> String {
             continue;
         }
         let report = status.reports.get(at).and_then(Option::as_ref);
-        let resources = match (report, status.presence(node)) {
+        let resources = match (report, status.last_presence(node)) {
             (Some(report), _) => NodeResources::reported(report, Duration::ZERO),
             (None, Some(online)) => NodeResources::published(&online.facts, &status.now),
             (None, None) => NodeResources::default(),

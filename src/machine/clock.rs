@@ -55,6 +55,10 @@ pub(crate) fn unix_seconds() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
 }
 
+pub(crate) fn unix_millis() -> i64 {
+    i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
+}
+
 /// `2026-01-01T00:00:00Z`. Times before 1970 are shown as 1970: if the clock is that wrong, there is no better answer.
 pub fn rfc3339(time: SystemTime) -> String {
     let (seconds, _) = since_epoch(time);

@@ -22,7 +22,7 @@ use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
 use crate::machine::background::{Blocking, spawn_blocking};
-use crate::machine::clock::rfc3339_millis;
+use crate::machine::clock::{rfc3339_millis, unix_millis};
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
 use crate::machine::reboot::{self, wall};
 use crate::membership::had_replicas;
@@ -297,6 +297,9 @@ impl Node {
                     status_outdated = true;
                 }
                 Wakeup::Resources => {
+                    if let Some(disk) = self.resources.slow_disk() {
+                        self.handle_event(Event::SlowDisk(disk));
+                    }
                     if self.resources.take_new_codes() {
                         self.log_shortages();
                         self.supervisor.read_documents(self.reporter.clock.now());
@@ -385,6 +388,9 @@ impl Node {
         let may_brake = self.plan.config.disks.brake && !self.watchdog.is_off();
         self.space.refresh(&view, may_brake, self.watchdog.switched_off_at());
         self.resources.refresh(&view, self.space.free_percent());
+        if let Some(usage) = self.resources.current() {
+            self.reporter.hour.add(&usage);
+        }
     }
 
     fn follow_space(&mut self) {
@@ -552,19 +558,18 @@ impl Node {
                 self.watchdog.before_probe(&mut probe);
                 if let Probe::SharedState { presence, .. } = &mut probe {
                     let facts = self.facts.current(self.main_jvm());
-                    let (former_settings, sent_at) =
-                        (self.settings.roles(), i64::try_from(since_epoch().as_millis()).ok());
+
                     let old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
                     let warning = self.probes.certificates.figures().into_iter().find_map(|it| it.warning);
                     let certificate = warning.map(|it| (it.code, format!("{}; help: {}", it.text, it.remedy)));
                     let mut facts = NodeFacts {
-                        former_settings,
+                        former_settings: self.settings.roles(),
                         old_port,
                         certificate,
                         trouble: self.reporter.trouble(),
                         shortages: self.shortages(),
                         resources: self.resources.current(),
-                        sent_at,
+                        sent_at: Some(unix_millis()),
                         ..facts
                     };
                     self.space.add_to_facts(&mut facts);

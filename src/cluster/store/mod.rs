@@ -586,11 +586,6 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
     }
 }
 
-/// The time on this machine, in milliseconds since 1970.
-fn wall_millis() -> i64 {
-    i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
-}
-
 /// The nodes that acquired this lock because their machine powered off.
 pub(crate) fn powered_off(lock: &Document) -> Vec<NodeName> {
     // If the lock cannot be parsed, return no node. The code that reads the lock itself reports the error.

@@ -31,6 +31,7 @@ use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::{age, tells_of_brake};
 use crate::config::Config;
 use crate::logs::lock;
+use crate::machine::clock::unix_millis;
 use crate::machine::deadline::{Deadline, poll};
 use crate::model::Presence;
 
@@ -39,7 +40,7 @@ use super::glance::Glance;
 use super::tail::Fold;
 use super::topic_settings::PRESENCE_TOPIC;
 pub(crate) use super::topic_settings::TOPIC;
-use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN, wall_millis};
+use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
 use log::Log;
 use online::Online;
 use route::{Leaders, Route};
@@ -214,7 +215,7 @@ impl Topic {
     pub(crate) async fn last_token(&self, limit: Duration) -> Option<String> {
         let deadline = Deadline::after(limit);
         let token = self.documents.read(&self.find(deadline).await.ok()?, deadline).await.ok()?.current(TOKEN);
-        (!token.text.is_empty() && age(wall_millis(), token.at) < TOKEN_LASTS).then_some(token.text)
+        (!token.text.is_empty() && age(unix_millis(), token.at) < TOKEN_LASTS).then_some(token.text)
     }
 
     /// Before the first takeover the topic does not exist. If this call creates it, it waits for the leaders.

@@ -38,7 +38,7 @@ use crate::model::{BrokerId, NodeName, Presence};
 use super::glance::Glance;
 use super::handover::has_moved;
 use super::last_known::LastPresences;
-use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN, wall_millis};
+use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
 
 /// How often a change is tried, each time with a new read, if other nodes change the same znode at the same time.
 const TRIES: usize = 5;
@@ -307,7 +307,7 @@ async fn online_nodes(
     // The time is read last, so no znode that was read can be newer.
     let now = match clock {
         Clock::OfLeader => now(client).await?,
-        Clock::Own => wall_millis(),
+        Clock::Own => unix_millis(),
     };
     let age = |znode: &Znode| age(now, znode.stat.map_or(now, |stat| stat.mtime));
     let mut online = Vec::new();

@@ -79,7 +79,7 @@ impl ClusterStatus<'_> {
             "kafka_release": self.presence(node).map(|online| &online.facts.kafka_release),
             "disk_free_percent": self.presence(node).map(|online| online.facts.disk_free_percent),
             "disks": self.presence(node).map_or(&[][..], |online| &online.facts.disks),
-            "resources": self.presence(node).map(|online| &online.facts.resources),
+            "resources": self.last_presence(node).map(|online| &online.facts.resources),
             "shortages": self.presence(node).map_or(&[][..], |online| &online.facts.shortages),
             "needs_restart": self.presence(node).map_or(&[][..], |online| &online.facts.needs_restart),
             "former_settings": self.presence(node).map_or(&[][..], |online| &online.facts.former_settings),

@@ -11,12 +11,13 @@ use tokio::time::timeout;
 use crate::client::connection::dial;
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::{self, OnlineNode, age};
+use crate::cluster::store::StoreError;
 use crate::cluster::store::last_known::{LastPresences, since};
 use crate::cluster::store::presences::{Copies, LASTS, Presences, TIME, align, copy, latest, previous};
 use crate::cluster::store::tail::Fold;
-use crate::cluster::store::{StoreError, wall_millis};
 use crate::config::Config;
 use crate::logs::lock;
+use crate::machine::clock::unix_millis;
 use crate::machine::deadline::Deadline;
 use crate::model::{Moment, NodeName, Presence};
 
@@ -168,7 +169,7 @@ impl Online {
             (Some(Err(_)) | None, fallback) => (Vec::new(), fallback?),
         };
         let nodes = Vec::from_iter(config.nodes.iter().map(|node| node.name.clone()));
-        Ok(LastPresences::of([&own, &fallback], &nodes, &config.this_node().name, wall_millis()))
+        Ok(LastPresences::of([&own, &fallback], &nodes, &config.this_node().name, unix_millis()))
     }
 
     /// Whether the topic of the presences exists, and this node may use it.
