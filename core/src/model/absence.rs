@@ -40,6 +40,8 @@ pub struct Condition {
 pub enum Need {
     #[error("{0} would have too few replicas in sync without it")]
     Partition(String),
+    #[error("{0} has unclean.leader.election.enable, so an outdated copy could replace the others")]
+    UncleanElection(String),
     #[error("the quorum needs its vote")]
     Vote,
     #[error("the other controllers have no quorum")]
@@ -63,7 +65,7 @@ impl Need {
     pub fn may_pass(&self) -> bool {
         match self {
             Need::Election | Need::Unread(_) | Need::Unhealthy(_) => true,
-            Need::Partition(_) | Need::Vote | Need::Suffers { .. } => false,
+            Need::Partition(_) | Need::UncleanElection(_) | Need::Vote | Need::Suffers { .. } => false,
         }
     }
 }

@@ -14,6 +14,7 @@
 //!
 //! Effects: sends requests to brokers, ZooKeeper servers and controllers; the clock for time limits.
 
+pub(crate) mod absence;
 pub(crate) mod quick;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,14 +35,11 @@ use crate::cluster::store::stop_order::cluster_stop;
 use crate::cluster::store::topic::TOPIC;
 use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, StoreError, powered_off};
 use crate::config::{ClusterKind, Config, Node};
-use crate::machine::clock::unix_millis;
 use crate::machine::deadline::Deadline;
 use crate::model::{
-    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, OthersSeen, PartitionSeen, QuorumAnswer,
-    QuorumRole, Role,
+    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen, QuorumAnswer, QuorumRole, Role,
 };
 
-use super::absence::{judge_absence, need_of_quorum};
 use super::dual_write::await_written;
 use super::failover::judge_failover;
 use super::verdict::{BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, TopicSeen};
@@ -115,26 +113,6 @@ pub async fn check_failover(config: &Config, store: &Store, broker: BrokerId, li
         }
     }
     judge_failover(&view, broker, &lagging)
-}
-
-/// Finds out how the cluster does without this node's broker. A missing vote does not wait for the other reads.
-pub(crate) async fn check_absence(config: &Config, store: &Store, limit: Duration) -> OthersSeen {
-    let deadline = Deadline::after(limit);
-    let own = config.this_node();
-    let quorum = async {
-        if own.is_combined()
-            && let Some(need) = need_of_quorum(config, &members(config, limit).await)
-        {
-            return Err(need);
-        }
-        Ok(())
-    };
-    let partitions = async { Ok(read_partitions(deciding(config).await, store, own.broker, deadline).await) };
-    let presences = async { Ok(store.last_presences(MEMBER_LIMIT).await.unwrap_or_default()) };
-    match tokio::try_join!(quorum, partitions, presences) {
-        Ok(((), view, presences)) => judge_absence(config, &view, &presences, unix_millis()),
-        Err(need) => need.into(),
-    }
 }
 
 /// The topics, with the current ISRs where `broker` has a replica.
