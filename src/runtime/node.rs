@@ -568,6 +568,7 @@ impl Node {
                         certificate,
                         trouble: self.reporter.trouble(),
                         shortages: self.shortages(),
+                        waits_to_stop: self.supervisor.waits_to_stop(),
                         resources: self.resources.current(),
                         sent_at: Some(unix_millis()),
                         ..facts

@@ -13,7 +13,7 @@ pub struct OthersSeen {
     pub need: Option<Need>,
     /// The broker is in the ISR of all its partitions.
     pub is_in_sync: bool,
-    /// Every other node that does not leave.
+    /// Every other node that has not left.
     pub nodes: Vec<OtherNode>,
 }
 
@@ -30,6 +30,7 @@ pub struct Condition {
     /// A change that is older than this would show.
     pub age: Duration,
     pub is_healthy: bool,
+    pub waits_to_stop: bool,
     /// The code of what slows the node.
     pub slowdown: Option<String>,
     pub usage: ResourceUse,
@@ -48,6 +49,8 @@ pub enum Need {
     Election,
     #[error("the state of the cluster is unknown: {0}")]
     Unread(String),
+    #[error("{0} waits to stop")]
+    Stops(NodeName),
     #[error("{0} is not healthy")]
     Unhealthy(NodeName),
     #[error("{node} is slow too ({code})")]
@@ -65,7 +68,7 @@ impl Need {
     pub fn may_pass(&self) -> bool {
         match self {
             Need::Election | Need::Unread(_) | Need::Unhealthy(_) => true,
-            Need::Partition(_) | Need::UncleanElection(_) | Need::Vote | Need::Suffers { .. } => false,
+            Need::Partition(_) | Need::UncleanElection(_) | Need::Vote | Need::Stops(_) | Need::Suffers { .. } => false,
         }
     }
 }

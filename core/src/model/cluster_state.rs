@@ -59,7 +59,7 @@ pub struct Presence {
 }
 
 /// What a node publishes for people, and for the commands that they run. Supervisors decide only by `brake`,
-/// `resources` and the codes of `shortages`.
+/// `waits_to_stop`, `resources` and the codes of `shortages`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -95,6 +95,9 @@ pub struct NodeFacts {
     /// `None` at rest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub brake: Option<BrakeFacts>,
+    /// A stop or reboot waits for the safety check. A broker that is taken out must catch up meanwhile.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub waits_to_stop: bool,
     /// `None` before kafka-node 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceUse>,

@@ -63,6 +63,11 @@ impl Supervisor {
         self.stop_cause().is_some() || self.leaving.stop().is_some()
     }
 
+    /// The node asks whether it may go down.
+    pub fn waits_to_stop(&self) -> bool {
+        self.leaving.request().is_some()
+    }
+
     /// Both services have stopped, and this supervisor will not start them again.
     pub fn has_stopped(&self) -> bool {
         self.leaving.stop().is_some_and(|stop| stop.finished.is_some())

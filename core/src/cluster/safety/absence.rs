@@ -28,7 +28,13 @@ pub fn judge_absence(config: &Config, view: &ClusterSnapshot, presences: &[Onlin
         has_broker: node.roles.kafka,
         condition: presences.iter().find(|it| it.node == node.name).and_then(|it| condition(config, it, clock)),
     };
-    let nodes = config.nodes.iter().filter(|node| node.name != own.name && !node.leaves).map(other).collect();
+    let is_serving = |node: &Node| presences.iter().any(|it| it.node == node.name && it.seen.healthy);
+    let nodes = config
+        .nodes
+        .iter()
+        .filter(|node| node.name != own.name && (!node.leaves || is_serving(node)))
+        .map(other)
+        .collect();
     OthersSeen { need, is_in_sync, nodes }
 }
 
@@ -59,6 +65,7 @@ fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condi
     Some(Condition {
         age: if is_kept_current { measured.min(CHANGE_SHOWS) } else { measured },
         is_healthy: presence.seen.healthy,
+        waits_to_stop: presence.facts.waits_to_stop,
         slowdown: presence.facts.shortages.iter().find(|it| it.is_slowdown()).map(|it| it.code.clone()),
         usage,
     })

@@ -150,6 +150,9 @@ impl Episode {
 /// What `node` has recently said against the absence of another broker.
 pub(super) fn trouble_of(node: &OtherNode) -> Option<Need> {
     let condition = node.condition.as_ref().filter(|it| it.age <= FIGURES_FRESH)?;
+    if condition.waits_to_stop {
+        return Some(Need::Stops(node.name.clone()));
+    }
     match &condition.slowdown {
         Some(code) if node.has_broker => Some(Need::Suffers { node: node.name.clone(), code: code.clone() }),
         Some(_) | None => (!condition.is_healthy).then(|| Need::Unhealthy(node.name.clone())),
