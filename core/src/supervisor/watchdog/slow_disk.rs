@@ -27,6 +27,8 @@ const LONGEST_WRITE: Duration = Duration::from_secs(5);
 const HARM_FRESH: Duration = Duration::from_secs(3);
 /// After this long without harm, what was learnt about it is forgotten.
 const EPISODE_ENDS: Duration = Duration::from_secs(60);
+/// After this much harm, only a higher load excuses a broker that is behind. On a slow disk it never catches up.
+const CATCHING_UP: Duration = Duration::from_secs(180);
 /// Another node may notice the same cause this much later.
 const NOTICED_WITHIN: Duration = Duration::from_secs(4);
 /// Two intervals of a presence, and one of a sample.
@@ -111,7 +113,7 @@ impl Episode {
         if let Some(doubt) = seen.nodes.iter().find_map(|node| self.doubt_about(at, node)) {
             return Some(doubt);
         }
-        if !self.was_in_sync {
+        if !self.was_in_sync && at.since(self.since) < CATCHING_UP {
             return Some(Doubt::CatchesUp);
         }
         self.has_more_load().then_some(Doubt::MoreLoad)
