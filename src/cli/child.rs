@@ -74,7 +74,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             None => Err(format!("the configuration has no node {name}")),
         },
         Request::Others => Ok(Reply::Others(check_absence(config, &store, limit).await)),
-        Request::DiskTrial { path, bytes } => disk_trial::is_slow(&config.paths.runtime_dir, &path, bytes)
+        Request::DiskTrial(trial) => disk_trial::is_slow(&config.paths.runtime_dir, &trial)
             .map(|is_slow| Reply::DiskTried { is_slow })
             .map_err(|it| it.to_string()),
         Request::Shared { life, request } => {

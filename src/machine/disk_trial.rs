@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use nix::fcntl::{Flock, FlockArg};
 
+use crate::model::DiskTrial;
 use crate::supervisor::TRIAL_TIME;
 
 use super::deadline::Deadline;
@@ -21,27 +22,25 @@ use super::deadline::Deadline;
 pub(crate) const LIMIT: Duration = Duration::from_secs(5);
 const LOCK: &str = "disk-trial.lock";
 const FILE: &str = ".kafka-node-trial";
-/// A spinning disk needs a third of the time for these writes.
-const SMALL_WRITES: u64 = 20;
-const SMALL_TIME: Duration = Duration::from_secs(1);
-const LARGE_WRITES: u64 = 8;
+const SMALL_WRITES: u32 = 20;
+const LARGE_WRITES: u32 = 8;
 
-/// Whether small synced writes, or `bytes` in large ones, take too long. Blocks.
-pub(crate) fn is_slow(runtime_dir: &Path, directory: &Path, bytes: u64) -> io::Result<bool> {
+/// Whether the small or the large writes take too long. Blocks.
+pub(crate) fn is_slow(runtime_dir: &Path, trial: &DiskTrial) -> io::Result<bool> {
     // A trial on a hung disk survives SIGKILL. Such processes must not pile up.
     let Ok(_only_one) = Flock::lock(File::create(runtime_dir.join(LOCK))?, FlockArg::LockExclusiveNonblock) else {
         return Ok(true);
     };
-    let path = directory.join(FILE);
+    let path = Path::new(&trial.path).join(FILE);
     // A trial that was killed may have left it.
     let _ = fs::remove_file(&path);
     let file = File::create_new(&path)?;
     fs::remove_file(&path)?;
-    Ok(is_late(&file, SMALL_WRITES, 4096, SMALL_TIME)?
-        || is_late(&file, LARGE_WRITES, bytes / LARGE_WRITES, TRIAL_TIME)?)
+    Ok(is_late(&file, SMALL_WRITES, 4096, trial.write_time * SMALL_WRITES)?
+        || is_late(&file, LARGE_WRITES, trial.bytes / u64::from(LARGE_WRITES), TRIAL_TIME)?)
 }
 
-fn is_late(file: &File, writes: u64, size: u64, time: Duration) -> io::Result<bool> {
+fn is_late(file: &File, writes: u32, size: u64, time: Duration) -> io::Result<bool> {
     let block = vec![b'x'; usize::try_from(size).unwrap_or_default()];
     let deadline = Deadline::after(time);
     for _ in 0..writes {
@@ -65,7 +64,8 @@ mod tests {
         fs::write(&segment, "records").expect("written");
         std::os::unix::fs::symlink(&segment, directory.path().join(FILE)).expect("a link");
         let runtime_dir = tempfile::tempdir().expect("a directory");
-        is_slow(runtime_dir.path(), directory.path(), 1 << 16).expect("a trial");
+        let trial = DiskTrial { path: directory.path().display().to_string(), write_time: Duration::ZERO, bytes: 8 };
+        assert!(is_slow(runtime_dir.path(), &trial).expect("a trial"));
         assert_eq!(fs::read_to_string(&segment).expect("read"), "records");
         assert_eq!(fs::read_dir(directory.path()).expect("listed").count(), 1);
     }

@@ -27,7 +27,7 @@ use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::deadline::Deadline;
 use crate::machine::{background, disk_trial, programs};
-use crate::model::{Denial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask};
+use crate::model::{Denial, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask};
 use crate::recover::min_insync;
 use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
@@ -52,7 +52,7 @@ pub enum Request {
     /// Find out how the cluster does without this node's broker.
     Others,
     /// Try whether the disk of this directory is still slow.
-    DiskTrial { path: PathBuf, bytes: u64 },
+    DiskTrial(DiskTrial),
     /// Change the shared documents in the topic, or read them during a migration. `life` identifies the supervisor's process.
     Shared { life: String, request: SharedRequest },
     /// Move leaders back to the preferred replicas.
@@ -131,7 +131,7 @@ impl Request {
             Request::Shared { .. } => TOPIC_LIMIT,
             // With the margin, less than the time after which the supervisor takes the answer for lost.
             Request::Failover | Request::Takeover(_) | Request::Others => Duration::from_secs(8),
-            Request::DiskTrial { .. } => disk_trial::LIMIT,
+            Request::DiskTrial(_) => disk_trial::LIMIT,
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect => Duration::from_secs(6),
             // The active controller may be on the slow node.
@@ -208,9 +208,9 @@ impl Child {
     }
 
     /// A trial that fails at once proves nothing. The broker then judges the disk itself, and may have others.
-    pub(super) fn is_disk_slow(&self, path: PathBuf, bytes: u64) -> bool {
+    pub(super) fn is_disk_slow(&self, trial: DiskTrial) -> bool {
         let deadline = Deadline::after(disk_trial::LIMIT);
-        match self.ask(Request::DiskTrial { path, bytes }) {
+        match self.ask(Request::DiskTrial(trial)) {
             Reply::DiskTried { is_slow } => is_slow,
             _ => deadline.is_over(),
         }

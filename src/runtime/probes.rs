@@ -229,12 +229,9 @@ impl Probes {
                 let child = self.child.clone();
                 self.begin_blocking(kind, move || Event::Others { ask, seen: child.others() });
             }
-            Probe::DiskTrial { ask, path, bytes } => {
+            Probe::DiskTrial { ask, trial } => {
                 let child = self.child.clone();
-                self.begin_blocking(kind, move || Event::DiskTrial {
-                    ask,
-                    is_slow: child.is_disk_slow(path.into(), bytes),
-                });
+                self.begin_blocking(kind, move || Event::DiskTrial { ask, is_slow: child.is_disk_slow(trial) });
             }
             Probe::Vote { ask, replace } => {
                 let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());

@@ -95,10 +95,20 @@ pub enum Doubt {
 /// Why a broker that was taken out starts again.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ReturnCause {
-    #[error("the disk of {0} is no longer slow")]
+    #[error("trials no longer find the disk of {0} slow")]
     Healed(String),
     #[error("{0}")]
     Needed(Need),
     #[error("the watchdog is off")]
     WatchdogOff,
+}
+
+/// What the disk of a broker that is out must manage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskTrial {
+    pub path: String,
+    /// The mean time of small synced writes in a row.
+    pub write_time: Duration,
+    /// In large writes, within `supervisor::TRIAL_TIME`.
+    pub bytes: u64,
 }

@@ -55,7 +55,7 @@ mod voter;
 mod watchdog;
 mod wording;
 
-pub use absence::{Condition, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
+pub use absence::{Condition, DiskTrial, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
 pub use change::{ChangeSeen, MoveProgress};
 pub use cluster_state::{
     ClusterStop, DiskFacts, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,

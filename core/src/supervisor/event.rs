@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::model::{
-    BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, EnsembleView, Evidence, ExitCause, ExitStatus,
+    BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, DiskTrial, EnsembleView, Evidence, ExitCause, ExitStatus,
     FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, Need, NodeName,
     NodeState, Notice, OthersSeen, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole,
     RegistrationOutcome, Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId, SharedOutcome,
@@ -209,8 +209,8 @@ pub enum Probe {
     Disks,
     /// Find out how the cluster does without this node's broker.
     Others { ask: u64 },
-    /// Try a burst of synced writes in this directory, and then so many `bytes`.
-    DiskTrial { ask: u64, path: String, bytes: u64 },
+    /// Try a burst of synced writes.
+    DiskTrial { ask: u64, trial: DiskTrial },
     /// Read the documents that the supervisors share, through a separate ZooKeeper session, and publish this node's
     /// health (`presence`).
     SharedState { ask: u64, presence: Presence },

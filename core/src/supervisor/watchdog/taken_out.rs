@@ -9,7 +9,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, SignalReason, SlowDisk, WaitReason,
+    DiskTrial, Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage, SignalReason,
+    SlowDisk, WaitReason,
 };
 use crate::supervisor::event::Probe;
 use crate::supervisor::node::Supervisor;
@@ -27,6 +28,8 @@ const PROOF_LASTS: Duration = Duration::from_secs(25);
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The disk must pass this many trials in a row.
 const TRIALS: u32 = 4;
+/// A trial allows a write this long, or twice the time of the other disks. A spinning disk needs a third.
+const FAST_WRITE: Duration = Duration::from_millis(50);
 /// The time for the bytes of a trial.
 pub const TRIAL_TIME: Duration = Duration::from_secs(2);
 /// The time before the first trial, by the number of relapses. A cloud's disk saves up credits while it is idle.
@@ -36,7 +39,6 @@ const REMEMBERED: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub(in crate::supervisor) struct TakenOut {
-    path: String,
     since: Moment,
     /// When the JVM last ran, or the last look found no need.
     spare_at: Moment,
@@ -44,7 +46,8 @@ pub(in crate::supervisor) struct TakenOut {
     need: Option<(Need, Moment)>,
     looks: PollTimer,
     trials: PollTimer,
-    trial_bytes: u64,
+    trial: DiskTrial,
+    is_relapse: bool,
     passed: u32,
 }
 
@@ -66,7 +69,7 @@ impl Returns {
     }
 
     pub(super) fn has_overloaded_others(&self, now: Moment) -> bool {
-        matches!(self.recent(now), Some(ReturnCause::Needed(Need::Suffers { .. })))
+        matches!(self.recent(now), Some(ReturnCause::Needed(Need::Suffers { code, .. })) if code != Shortage::PACKET_LOSS)
     }
 }
 
@@ -75,7 +78,12 @@ impl TakenOut {
         if !self.looks.is_answer(ask) {
             return;
         }
-        self.looks.schedule(now + FAILOVER_AGAIN);
+        // A look reads all partitions, which takes seconds in a large cluster.
+        let took = self.looks.sent_at().map_or(Duration::ZERO, |at| now.since(at));
+        self.looks.schedule(now + if seen.need.is_none() { took.max(FAILOVER_AGAIN) } else { FAILOVER_AGAIN });
+        let brokers = seen.nodes.iter().filter(|it| it.has_broker);
+        let fastest = brokers.filter_map(|it| it.condition.as_ref()?.usage.disk_write_micros).min();
+        self.trial.write_time = (Duration::from_micros(fastest.unwrap_or(0)) * 2).max(FAST_WRITE);
         let needs = seen.need.into_iter().chain(seen.nodes.iter().filter_map(trouble_of));
         let since = self.need.as_ref().map_or(now, |(_, since)| *since);
         self.need = needs.min_by_key(Need::may_pass).map(|need| (need, since));
@@ -100,7 +108,11 @@ impl TakenOut {
     }
 
     pub(in crate::supervisor) fn reason(&self, now: Moment) -> WaitReason {
-        WaitReason::TakenOut { path: self.path.clone(), since: now.since(self.since) }
+        WaitReason::TakenOut {
+            path: self.trial.path.clone(),
+            since: now.since(self.since),
+            is_relapse: self.is_relapse,
+        }
     }
 
     pub(super) fn wakeup(&self) -> Option<Moment> {
@@ -117,14 +129,15 @@ impl Supervisor {
         };
         // Half as much again as the disk has managed while it was slow, but no more than any sound disk writes.
         let managed = disk.usage.disk_written.unwrap_or(0).saturating_mul(TRIAL_TIME.as_secs());
+        let bytes = managed.saturating_add(managed / 2).clamp(4 * MIB, 64 * MIB);
         self.taken_out = Some(TakenOut {
-            path: disk.path.clone(),
             since: now,
             spare_at: now,
             need: None,
             looks: PollTimer::default(),
             trials: PollTimer::default(),
-            trial_bytes: managed.saturating_add(managed / 2).clamp(4 * MIB, 64 * MIB),
+            trial: DiskTrial { path: disk.path.clone(), write_time: FAST_WRITE, bytes },
+            is_relapse: self.returns.relapses > 0,
             passed: 0,
         });
         self.episode = None;
@@ -161,7 +174,7 @@ impl Supervisor {
         let cause = match taken.lasting_need(now) {
             _ if self.watchdog.is_off() => Some(ReturnCause::WatchdogOff),
             Some(need) => Some(ReturnCause::Needed(need)),
-            None => is_healed.then(|| ReturnCause::Healed(taken.path.clone())),
+            None => is_healed.then(|| ReturnCause::Healed(taken.trial.path.clone())),
         };
         if let Some(cause) = cause {
             self.taken_out = None;
@@ -178,7 +191,7 @@ impl Supervisor {
         let rest = REST_MINUTES.get(self.returns.relapses).copied().unwrap_or(0);
         taken.trials.start(now + Duration::from_secs(60 * rest));
         if let Some(ask) = taken.trials.ask(now, &mut self.out) {
-            self.out.probe(Probe::DiskTrial { ask, path: taken.path.clone(), bytes: taken.trial_bytes });
+            self.out.probe(Probe::DiskTrial { ask, trial: taken.trial.clone() });
         }
     }
 }
