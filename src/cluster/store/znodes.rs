@@ -33,6 +33,7 @@ use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, W
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
+use crate::machine::clock::unix_millis;
 use crate::model::{BrokerId, NodeName, Presence};
 
 use super::glance::Glance;

@@ -368,6 +368,6 @@ fn what_is_old_has_its_age_and_does_not_stand_beside_the_current_state() {
     check(Some(Ok(seen.clone())), &["not registered", "healthy for 1h 0m (as of 25 s ago)"]);
     let own: StatusReport = serde_json::from_value(report("kafkanode1")).expect("a report");
     let report = Ok(Arc::new(serde_json::from_value(seen).expect("a report")));
-    let page = render(&own, Some(&ClusterRead { age: Duration::from_secs(21), report }), None);
+    let page = render(&own, Some(&ClusterRead { age: Duration::from_secs(21), report }), None, &LastHour::default());
     assert!(page.contains("the cluster as of 21 s ago") && !page.contains("not registered"), "{page}");
 }

@@ -174,13 +174,16 @@ impl World {
     /// In ZooKeeper, new figures alone replace a presence only once a minute.
     fn publish(&mut self, node: usize, presence: Presence) {
         let it = &self.nodes[node];
-        let mut facts = NodeFacts::default();
+        let mut facts = NodeFacts { waits_to_stop: it.waits_to_stop, ..NodeFacts::default() };
         if !it.measures_nothing {
             facts.resources = Some(self.usage(node));
             facts.shortages.extend(it.shows_harm.then(|| Shortage::new(Shortage::DISK_SLOW, "", "")));
         }
         let is_current = it.presence.as_ref().is_some_and(|(at, old)| {
-            self.now - at < MIN && old.seen.healthy == presence.healthy && old.facts.shortages == facts.shortages
+            self.now - at < MIN
+                && old.seen.healthy == presence.healthy
+                && old.facts.shortages == facts.shortages
+                && old.facts.waits_to_stop == facts.waits_to_stop
         });
         if it.has_old_presence || (is_current && self.shape.kind == Kind::ZooKeeper) {
             return;
@@ -201,6 +204,7 @@ impl World {
             watchdog_off: None,
             facts,
             stored_at: None,
+            age: to_duration(0),
             seen,
         };
         self.nodes[node].presence = Some((self.now, online));

@@ -203,3 +203,12 @@ fn a_leader_that_stalls_during_a_removal_keeps_its_partitions() {
         world.heal();
     }
 }
+
+#[test]
+fn the_broker_returns_and_stays_while_another_node_waits_to_stop() {
+    for mut world in clusters(3, "").map(take_out) {
+        world.nodes[1].waits_to_stop = true;
+        world.run(3 * MIN);
+        assert!(world.nodes[0].serves() && world.nodes[0].removals.len() == 1, "{world}");
+    }
+}

@@ -40,6 +40,7 @@ pub enum Fault {
 pub struct Node {
     pub supervisor: Option<Supervisor>,
     pub instance: u64,
+    pub waits_to_stop: bool,
     pub wake: Option<Time>,
     /// These three outlive a supervisor.
     pub runs: Vec<FoundRun>,
