@@ -13,6 +13,8 @@ pub struct OthersSeen {
     pub need: Option<Need>,
     /// The broker is in the ISR of all its partitions.
     pub is_in_sync: bool,
+    /// How many replicas it has, with those that move to it.
+    pub replicas: usize,
     /// Every other node that has not left.
     pub nodes: Vec<OtherNode>,
 }

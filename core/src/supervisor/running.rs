@@ -65,6 +65,8 @@ pub(super) struct LiveRun {
     pub(super) in_sync: PollTimer,
     /// The last result of `in_sync`; `None` before the first one, and after the broker was no longer ready.
     pub(super) sync: Option<InSyncOutcome>,
+    /// When the broker was last known to be in sync, and with how many replicas.
+    pub(super) last_in_sync: Option<(Moment, u32)>,
     /// The first and the last time at which the broker responded but was not registered: ZooKeeper had no registration
     /// of it, or in KRaft mode its own list of brokers lacked it. `None` while the broker is registered or does not
     /// respond.
@@ -108,6 +110,7 @@ impl LiveRun {
             registration: PollTimer::default(),
             in_sync: PollTimer::default(),
             sync: None,
+            last_in_sync: None,
             unregistered: None,
             previous_session: None,
             registered: None,
@@ -320,6 +323,9 @@ impl Service {
             return;
         }
         let before = live.behind();
+        if let InSyncOutcome::Seen(Partitions { behind: 0, replicas, .. }) = outcome {
+            live.last_in_sync = Some((now, replicas));
+        }
         live.sync = Some(outcome);
         let interval = out.policy.probe_interval;
         let interval = if live.is_in_sync() { IN_SYNC_INTERVAL.max(interval) } else { interval };

@@ -19,6 +19,7 @@ pub fn judge_absence(config: &Config, view: &ClusterSnapshot, presences: &[Onlin
     let all = view.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let mut hosted = all.filter(|(_, partition)| partition.replicas.contains(&own.broker));
     let is_in_sync = view.unread.is_empty() && hosted.clone().all(|(_, it)| it.in_sync.contains(&own.broker));
+    let replicas = hosted.clone().count();
     let need = match hosted.find(|(topic, partition)| needs(topic, partition, own.broker)) {
         Some((topic, partition)) => Some(Need::Partition(format!("{}-{}", topic.name, partition.index))),
         None => view.unread.first().cloned().map(Need::Unread),
@@ -35,7 +36,7 @@ pub fn judge_absence(config: &Config, view: &ClusterSnapshot, presences: &[Onlin
         .filter(|node| node.name != own.name && (!node.leaves || is_serving(node)))
         .map(other)
         .collect();
-    OthersSeen { need, is_in_sync, nodes }
+    OthersSeen { need, is_in_sync, replicas, nodes }
 }
 
 /// Whether the quorum needs the controller that stops with this node's broker.

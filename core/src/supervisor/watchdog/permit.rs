@@ -101,6 +101,8 @@ fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMe
         (FailoverOutcome::Safe, _)
         | (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Restart { .. })
         | (_, Remedy::ReplaceVoter | Remedy::GoBack { .. }) => None,
+        // Kafka may have fenced it already. But it does not learn that, and keeps its clients.
+        (FailoverOutcome::Unneeded, Remedy::TakeOut { .. }) => None,
         (FailoverOutcome::Unneeded | FailoverOutcome::Awaited, Remedy::Fence(_) | Remedy::TakeOut { .. }) => {
             Some(Vec::new())
         }

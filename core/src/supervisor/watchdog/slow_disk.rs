@@ -16,6 +16,7 @@ use crate::supervisor::event::Probe;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP};
 use crate::supervisor::poll_timer::PollTimer;
+use crate::supervisor::running::LiveRun;
 
 use super::permit::Needs;
 
@@ -57,22 +58,26 @@ pub(in crate::supervisor) struct Episode {
     was_in_sync: bool,
     /// It was catching up at the beginning, or at the last look.
     was_behind: bool,
+    /// The number of its replicas, if all were in sync just before the beginning.
+    replicas_before: Option<usize>,
     /// The most that other brokers have read and written in a second without harm. Producers that wait send in bursts.
     most_read: u64,
     most_written: u64,
 }
 
 impl Episode {
-    fn begin(now: Moment, run: RunId, disk: SlowDisk, was_behind: bool) -> Episode {
+    fn begin(now: Moment, live: &LiveRun, disk: SlowDisk) -> Episode {
+        let before = live.last_in_sync.filter(|(at, _)| now.since(*at) <= FIGURES_FRESH);
         Episode {
-            run,
+            run: live.run.id,
             disk,
             since: now,
             last: now,
             timer: PollTimer::default(),
             seen: None,
             was_in_sync: false,
-            was_behind,
+            was_behind: live.behind().is_some_and(|it| it > 0),
+            replicas_before: before.and_then(|(_, replicas)| usize::try_from(replicas).ok()),
             most_read: 0,
             most_written: 0,
         }
@@ -84,7 +89,10 @@ impl Episode {
         }
         // Each look starts a process, and reads all partitions.
         self.timer.schedule(now + (now.since(self.since) / 20).clamp(FAILOVER_AGAIN / 2, FAILOVER_AGAIN_CAP));
-        if !seen.is_in_sync {
+        if seen.need.is_none() && self.replicas_before.is_some_and(|before| seen.replicas <= before) {
+            // No replica has moved to it, so only the disk can have cost it an ISR.
+            self.was_in_sync = true;
+        } else if !seen.is_in_sync {
             // A look that has failed has a need.
             self.was_behind |= seen.need.is_none();
         } else if std::mem::take(&mut self.was_behind) && !self.was_in_sync {
@@ -173,10 +181,7 @@ impl Supervisor {
                 episode.last = now;
                 episode.disk = disk;
             }
-            Some(_) | None => {
-                let is_behind = self.jvms.broker().live().and_then(|live| live.behind()).is_some_and(|it| it > 0);
-                self.episode = Some(Episode::begin(now, run, disk, is_behind));
-            }
+            Some(_) | None => self.episode = self.jvms.broker().live().map(|live| Episode::begin(now, live, disk)),
         }
     }
 
