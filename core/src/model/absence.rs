@@ -45,6 +45,8 @@ pub enum Need {
     Partition(String),
     #[error("{0} has unclean.leader.election.enable, so an outdated copy could replace the others")]
     UncleanElection(String),
+    #[error("it must catch up before compaction drops the deletions that it has missed")]
+    CatchUp,
     #[error("the quorum needs its vote")]
     Vote,
     #[error("the other controllers have no quorum")]
@@ -70,7 +72,12 @@ impl Need {
     pub fn may_pass(&self) -> bool {
         match self {
             Need::Election | Need::Unread(_) | Need::Unhealthy(_) => true,
-            Need::Partition(_) | Need::UncleanElection(_) | Need::Vote | Need::Stops(_) | Need::Suffers { .. } => false,
+            Need::Partition(_)
+            | Need::UncleanElection(_)
+            | Need::CatchUp
+            | Need::Vote
+            | Need::Stops(_)
+            | Need::Suffers { .. } => false,
         }
     }
 }

@@ -212,3 +212,13 @@ fn the_broker_returns_and_stays_while_another_node_waits_to_stop() {
         assert!(world.nodes[0].serves() && world.nodes[0].removals.len() == 1, "{world}");
     }
 }
+
+#[test]
+fn a_broker_catches_up_after_six_hours() {
+    for mut world in clusters(3, "").map(take_out).into_iter().take(1) {
+        world.run(359 * MIN);
+        assert!(!world.nodes[0].serves() && world.nodes[0].removals.len() == 1, "{world}");
+        world.run(10 * MIN);
+        assert!(world.nodes[0].serves() || world.nodes[0].removals.len() == 2, "{world}");
+    }
+}

@@ -226,6 +226,9 @@ impl Supervisor {
         if self.cluster.shared.as_ref().is_some_and(|it| it.lock == LockSeen::Theirs) {
             return Some(Doubt::Maintenance);
         }
+        if self.returns.must_catch_up() && self.episode.as_ref().is_some_and(|it| !it.was_in_sync) {
+            return Some(Doubt::CatchesUp);
+        }
         self.returns.has_overloaded_others(now).then_some(Doubt::Overloaded)
     }
 

@@ -34,6 +34,8 @@ const FAST_WRITE: Duration = Duration::from_millis(50);
 pub const TRIAL_TIME: Duration = Duration::from_secs(2);
 /// The time before the first trial, by the number of relapses. A cloud's disk saves up credits while it is idle.
 const REST_MINUTES: [u64; 5] = [0, 2, 10, 60, 240];
+/// A quarter of the default of `delete.retention.ms`.
+const LONGEST_ABSENCE: Duration = Duration::from_secs(6 * 3600);
 /// How long a return counts for the next decision.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
@@ -65,7 +67,11 @@ impl Returns {
 
     /// The disk has not passed its trials, so catching up is no excuse.
     pub(super) fn is_still_slow(&self, now: Moment) -> bool {
-        matches!(self.recent(now), Some(ReturnCause::Needed(_) | ReturnCause::WatchdogOff))
+        matches!(self.recent(now), Some(ReturnCause::Needed(_) | ReturnCause::WatchdogOff)) && !self.must_catch_up()
+    }
+
+    pub(super) fn must_catch_up(&self) -> bool {
+        matches!(self.last, Some((_, ReturnCause::Needed(Need::CatchUp))))
     }
 
     pub(super) fn has_overloaded_others(&self, now: Moment) -> bool {
@@ -100,6 +106,9 @@ impl TakenOut {
     }
 
     fn lasting_need(&self, now: Moment) -> Option<Need> {
+        if now.since(self.since) >= LONGEST_ABSENCE {
+            return Some(Need::CatchUp);
+        }
         let is_unproven = now.since(self.spare_at) >= PROOF_LASTS;
         match &self.need {
             Some((need, since)) if !need.may_pass() || now.since(*since) >= NEED_PATIENCE => Some(need.clone()),
