@@ -22,6 +22,7 @@ const SERVING: [&str; 3] = ["data-pl", "ReplicaFetcher", "Replica.."];
 pub(super) struct Threads {
     /// By their directories.
     serving: BTreeMap<PathBuf, Thread>,
+    has_names: bool,
     total: RunQueue,
 }
 
@@ -40,6 +41,7 @@ impl Threads {
             let name = read(thread.join("comm"));
             SERVING.iter().any(|start| name.starts_with(start))
         });
+        self.has_names = !named.is_empty();
         let mut known = std::mem::take(&mut self.serving);
         for path in if named.is_empty() { others } else { named } {
             let thread = known.remove(&path).unwrap_or_default();
@@ -47,8 +49,11 @@ impl Threads {
         }
     }
 
-    /// Adds one look.
+    /// Adds one look, unless a harmless flush cannot be told from a request.
     pub(super) fn look(&mut self, looks: &mut Looks) {
+        if !self.has_names {
+            return;
+        }
         let mut waits = false;
         let mut still_waits = false;
         for (path, thread) in &mut self.serving {
@@ -108,11 +113,13 @@ mod tests {
     }
 
     #[test]
-    fn all_threads_count_if_java_names_none() {
+    fn unnamed_threads_count_only_for_the_processor() {
         let dir = tempfile::tempdir().unwrap();
         let mut threads = Threads::default();
         put(dir.path(), 1, "java", 'D', 1);
         threads.list(dir.path());
-        assert_eq!(threads.serving.len(), 1);
+        let mut looks = Looks::default();
+        threads.look(&mut looks);
+        assert_eq!((threads.serving.len(), looks.waiting), (1, 0));
     }
 }

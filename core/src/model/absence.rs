@@ -53,7 +53,7 @@ pub enum Need {
     Election,
     #[error("the state of the cluster is unknown: {0}")]
     Unread(String),
-    #[error("{0} waits to stop")]
+    #[error("{0} waits to stop, or has the maintenance lock")]
     Stops(NodeName),
     #[error("{0} is not healthy")]
     Unhealthy(NodeName),
@@ -95,8 +95,6 @@ pub enum Doubt {
     AlikeSlow(NodeName),
     #[error("it reads or writes more than the other brokers, which would get that load")]
     MoreLoad,
-    #[error("a node is under maintenance")]
-    Maintenance,
     #[error("the other brokers were overloaded when it was last out")]
     Overloaded,
 }

@@ -111,7 +111,7 @@ const FACTS_LAST: u64 = 5 * 60_000;
 /// The same for facts with `resources`.
 const RESOURCES_LAST: u64 = 60_000;
 /// Where the classes of a disk's write time begin, in microseconds. A node with a slow disk compares itself by them.
-const WRITE_CLASSES: [u64; 3] = [0, 20_000, 100_000];
+pub(crate) const WRITE_CLASSES: [u64; 3] = [0, 20_000, 100_000];
 
 impl NodeFacts {
     /// Whether these facts need not replace the `stored` ones. A jump of the clock replaces them at once.

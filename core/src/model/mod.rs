@@ -57,6 +57,7 @@ mod wording;
 
 pub use absence::{Condition, DiskTrial, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
 pub use change::{ChangeSeen, MoveProgress};
+pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{
     ClusterStop, DiskFacts, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,
     RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::cluster::documents::presence::OnlineNode;
 use crate::config::{Config, Node};
-use crate::model::{BrokerId, Condition, Need, OtherNode, OthersSeen, PartitionSeen};
+use crate::model::{BrokerId, Condition, Need, OtherNode, OthersSeen, PartitionSeen, WRITE_CLASSES};
 
 use super::verdict::{ClusterSnapshot, MemberSeen, MemberState, TopicSeen};
 
@@ -59,10 +59,15 @@ fn needs(topic: &TopicSeen, partition: &PartitionSeen, broker: BrokerId) -> bool
 }
 
 fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condition> {
-    let usage = presence.facts.resources.clone()?;
+    let mut usage = presence.facts.resources.clone()?;
     // Figures from a clock that is ahead must not look new.
-    let measured = Duration::from_millis(clock.abs_diff(usage.at));
+    let measured = Duration::from_millis(clock.abs_diff(usage.at)).max(presence.age);
     let is_kept_current = config.with_live_zookeeper().is_some() && measured <= REPLACED_WITHIN;
+    if is_kept_current && measured > CHANGE_SHOWS {
+        // The disk may have got slower within its class.
+        let [doubtful, slow] = WRITE_CLASSES;
+        usage.disk_write_micros = usage.disk_write_micros.map(|it| if it >= doubtful { it.max(slow) } else { it });
+    }
     Some(Condition {
         age: if is_kept_current { measured.min(CHANGE_SHOWS) } else { measured },
         is_healthy: presence.seen.healthy,

@@ -9,9 +9,7 @@
 
 use std::time::Duration;
 
-use crate::model::{
-    Doubt, LockSeen, Moment, Need, OtherNode, OthersSeen, Remedy, ResourceUse, Restraint, Role, RunId, SlowDisk,
-};
+use crate::model::{Doubt, Moment, Need, OtherNode, OthersSeen, Remedy, ResourceUse, Restraint, Role, RunId, SlowDisk};
 use crate::supervisor::event::Probe;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP};
@@ -33,7 +31,7 @@ const CATCHING_UP: Duration = Duration::from_secs(180);
 /// Another node may notice the same cause this much later.
 const NOTICED_WITHIN: Duration = Duration::from_secs(4);
 /// Two intervals of a presence, and one of a sample.
-const FIGURES_FRESH: Duration = Duration::from_secs(25);
+pub(super) const FIGURES_FRESH: Duration = Duration::from_secs(25);
 /// The look at the others outlasts the failover check that follows it.
 const LOOK_FRESH: Duration = Duration::from_secs(10);
 /// The other disks must be this many times faster.
@@ -222,10 +220,6 @@ impl Supervisor {
     }
 
     fn doubt_of_node(&self, now: Moment) -> Option<Doubt> {
-        // The holder may have passed its safety check, and stop at any moment.
-        if self.cluster.shared.as_ref().is_some_and(|it| it.lock == LockSeen::Theirs) {
-            return Some(Doubt::Maintenance);
-        }
         if self.returns.must_catch_up() && self.episode.as_ref().is_some_and(|it| !it.was_in_sync) {
             return Some(Doubt::CatchesUp);
         }

@@ -19,7 +19,7 @@ use crate::supervisor::poll_timer::{PollTimer, earliest};
 use crate::supervisor::service::State;
 use crate::supervisor::waiting::Wait;
 
-use super::slow_disk::trouble_of;
+use super::slow_disk::{FIGURES_FRESH, trouble_of};
 
 /// How long a need that may pass must last: an election, and the presences after it.
 const NEED_PATIENCE: Duration = Duration::from_secs(10);
@@ -28,7 +28,7 @@ const PROOF_LASTS: Duration = Duration::from_secs(25);
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The disk must pass this many trials in a row.
 const TRIALS: u32 = 4;
-/// A trial allows a write this long, or twice the time of the other disks. A spinning disk needs a third.
+/// A trial allows a write this long, or longer if the other disks need that. A spinning disk needs a third.
 const FAST_WRITE: Duration = Duration::from_millis(50);
 /// The time for the bytes of a trial.
 pub const TRIAL_TIME: Duration = Duration::from_secs(2);
@@ -85,12 +85,14 @@ impl TakenOut {
             return;
         }
         // A look reads all partitions, which takes seconds in a large cluster.
-        let took = self.looks.sent_at().map_or(Duration::ZERO, |at| now.since(at));
-        self.looks.schedule(now + if seen.need.is_none() { took.max(FAILOVER_AGAIN) } else { FAILOVER_AGAIN });
+        let pause = self.looks.paced(now, FAILOVER_AGAIN).min(NEED_PATIENCE);
+        self.looks.schedule(now + if seen.need.is_none() { pause } else { FAILOVER_AGAIN });
         let brokers = seen.nodes.iter().filter(|it| it.has_broker);
         let fastest = brokers.filter_map(|it| it.condition.as_ref()?.usage.disk_write_micros).min();
-        self.trial.write_time = (Duration::from_micros(fastest.unwrap_or(0)) * 2).max(FAST_WRITE);
-        let needs = seen.need.into_iter().chain(seen.nodes.iter().filter_map(trouble_of));
+        self.trial.write_time = (Duration::from_micros(fastest.unwrap_or(0)) * 2).clamp(FAST_WRITE, FAST_WRITE * 3);
+        let silent = seen.nodes.iter().find(|it| it.condition.as_ref().is_none_or(|it| it.age > FIGURES_FRESH));
+        let silence = silent.map(|it| Need::Unread(format!("{} has published no recent figures", it.name)));
+        let needs = seen.need.into_iter().chain(seen.nodes.iter().filter_map(trouble_of)).chain(silence);
         let since = self.need.as_ref().map_or(now, |(_, since)| *since);
         self.need = needs.min_by_key(Need::may_pass).map(|need| (need, since));
         if self.need.is_none() {

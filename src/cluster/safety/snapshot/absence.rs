@@ -5,13 +5,15 @@
 use std::time::Duration;
 
 use crate::client::kafka::bootstrap::connect;
+use crate::client::zookeeper::znode::LOCK;
+use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::safety::absence::{judge_absence, need_of_quorum};
 use crate::cluster::safety::verdict::{ClusterSnapshot, TopicSeen};
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::clock::unix_millis;
 use crate::machine::deadline::Deadline;
-use crate::model::{Need, OthersSeen};
+use crate::model::{Need, NodeName, OthersSeen};
 use crate::start_guard::image::UNCLEAN_ELECTION;
 
 use super::{BATCH, deciding, members, read_partitions};
@@ -35,17 +37,25 @@ pub(crate) async fn check_absence(config: &Config, store: &Store, limit: Duratio
             None => Ok(view),
         }
     };
-    let presences = async { Ok(store.last_presences(limit / 2).await.unwrap_or_default()) };
+    let presences = async {
+        let shared = store.glance(&[LOCK], limit / 2).await;
+        let lock = shared.parsed(LOCK, LockDoc::parse).map_err(|error| Need::Unread(error.to_string()))?;
+        // The holder may have passed its safety check, and stop at any moment.
+        match lock.holders.into_iter().find(|it| it.node != own.name.as_str()) {
+            Some(holder) => Err(Need::Stops(NodeName::new(holder.node))),
+            None => Ok(shared.current().map(|it| it.parsed()).unwrap_or_default()),
+        }
+    };
     match tokio::try_join!(quorum, partitions, presences) {
         Ok(((), view, presences)) => judge_absence(config, &view, &presences, unix_millis()),
         Err(need) => need.into(),
     }
 }
 
-/// A topic that allows unclean elections, among those for which this node's broker is still in sync.
+/// A topic that allows unclean elections, and has a replica on this node's broker.
 async fn unclean_topic(config: &Config, view: &ClusterSnapshot, deadline: Deadline) -> Result<Option<String>, String> {
     let has_copy =
-        |topic: &&TopicSeen| topic.partitions.iter().any(|it| it.in_sync.contains(&config.this_node().broker));
+        |topic: &&TopicSeen| topic.partitions.iter().any(|it| it.replicas.contains(&config.this_node().broker));
     let names = Vec::from_iter(view.topics.iter().filter(has_copy).map(|it| it.name.clone()));
     if names.is_empty() {
         return Ok(None);
