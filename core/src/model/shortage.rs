@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A warning that blocks nothing, and changes no exit code. Its sentence does not name the node.
+/// A warning that blocks no restart. Only a slow disk changes an exit code. Its sentence does not name the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shortage {

@@ -6,7 +6,7 @@ use crate::cluster::safety::verdict::{MemberState, SafetyPolicy, judge};
 use crate::config::Node;
 use crate::diagnosis::Obstacle;
 use crate::logs::COORDINATOR_FAILED;
-use crate::model::{Denial, NodeName, Role, SafetyMessage, SafetyRemark};
+use crate::model::{Denial, NodeName, Role, SafetyMessage, SafetyRemark, Shortage};
 
 use super::ClusterStatus;
 
@@ -43,6 +43,9 @@ impl ClusterStatus<'_> {
             Some(online) if !online.seen.healthy => format!("not healthy: {}", online.seen.status),
             Some(online) if online.facts.trouble.as_ref().is_some_and(|(code, _)| code == COORDINATOR_FAILED) => {
                 "a coordinator has failed: run kafka-node why there".to_owned()
+            }
+            Some(online) if online.facts.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW) => {
+                "its disk is slow: run kafka-node why".to_owned()
             }
             Some(_) if node.roles.has(Role::Kafka) && self.registered(node) == Some(false) => {
                 "its broker is not registered".to_owned()

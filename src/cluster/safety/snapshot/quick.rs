@@ -34,6 +34,7 @@ const MOST_PATIENCE: Duration = Duration::from_secs(5);
 const SLOWER: u32 = 6;
 /// The time for a request that begins when the patience has ended.
 const LAST_REQUEST: Duration = Duration::from_millis(300);
+const LATE: &str = "a broker does not respond in time";
 
 pub(crate) struct QuickSnapshot {
     pub view: ClusterSnapshot,
@@ -128,7 +129,7 @@ async fn current_brokers(config: &Config, patience: Deadline) -> Result<impl Fn(
     Ok(move |node: &Node| quorum.as_ref().is_none_or(|state| state.is_fresh(node.broker.0)))
 }
 
-/// Returns the brokers in the metadata. Reassignments and hidden topics are left out if their replies are late.
+/// Returns the brokers in the metadata.
 async fn read_topics(
     config: &Config,
     wanted: impl Fn(&Node) -> bool,
@@ -149,8 +150,8 @@ async fn read_topics(
         timeout(limit, reassigning(client.connector(), &cluster, deadline)),
         timeout(limit, hidden_topics(client.connector(), &cluster, config.this_node().broker, deadline))
     );
-    view.unread.extend(hidden.ok().flatten());
-    let moves = moves.unwrap_or(Ok(Reassigning::new())).unwrap_or_else(|error| {
+    view.unread.extend(hidden.unwrap_or_else(|_| Some(format!("it is unknown whether topics are hidden: {LATE}"))));
+    let moves = moves.unwrap_or_else(|_| Err(LATE.to_owned())).unwrap_or_else(|error| {
         view.unread.push(format!("the partition reassignments are unknown: {error}"));
         Reassigning::new()
     });
