@@ -215,7 +215,7 @@ fn the_broker_returns_and_stays_while_another_node_waits_to_stop() {
 
 #[test]
 fn a_broker_catches_up_after_six_hours() {
-    for mut world in clusters(3, "").map(take_out).into_iter().take(1) {
+    for mut world in clusters(3, "").take(1).map(take_out) {
         world.run(359 * MIN);
         assert!(!world.nodes[0].serves() && world.nodes[0].removals.len() == 1, "{world}");
         world.run(10 * MIN);

@@ -47,8 +47,8 @@ mod variants {
     use super::*;
     use crate::cluster::JAVA_11;
 
-    /// Writes a second that are too few for the producer. With 5, a controller does not respond in time to vote.
-    const WRITES_FOR_A_QUORUM: u64 = 20;
+    /// Writes a second that are too few for the producer. With 20, a controller does not respond in time to vote.
+    const WRITES_FOR_A_QUORUM: u64 = 60;
 
     #[test]
     fn combined_nodes_take_out_the_active_controller_and_a_broker_that_does_not_sync() {
@@ -78,6 +78,10 @@ mod variants {
         let survivor = cluster.story.active_controller();
         let sick = next(survivor);
         cluster.take_out(sick);
+        cluster.slow_down(sick);
+        let exited = Instant::now();
+        cluster.story.until("the disk has had its trials", || exited.elapsed() >= 3 * HOLD);
+        assert_eq!(cluster.story.pid(sick), None, "the broker has returned to a slow disk");
         cluster.story.kill(next(sick));
         let story = &cluster.story;
         story.until("the slow broker runs again", || story.pid(sick).is_some());
@@ -95,7 +99,7 @@ mod variants {
         causes::provoke_each();
     }
 
-    /// A second removal of the same node would last ten minutes.
+    /// A second removal of the same node would last an hour.
     fn take_out_two_in_turn(bed: Bed) {
         let mut cluster = Cluster::start(bed);
         let first = cluster.story.active_controller();
@@ -155,10 +159,11 @@ impl Cluster {
         let story = &self.story;
         story.until("the broker is taken out", || waits_for(&story.bed.status(sick), "taken-out"));
         story.until("it is in no ISR", || story.all_isrs(next(sick), |isr| !isr.contains(&sick)));
-        story.until("its JVM has exited", || story.pid(sick).is_none());
         story.until_printed(sick, "why", &["taken-out"]);
         story.until_punctual();
-        assert_eq!(story.pid(sick), None, "the broker has returned to a slow disk\n{}", story.diagnostics());
+        // With 5 writes a second, the JVM would take minutes to close its logs.
+        self.disks[sick - 1].heal().expect("no limits");
+        story.until("its JVM has exited", || story.pid(sick).is_none());
     }
 
     fn heal(&self, nodes: &[usize]) {
