@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use crate::jvm::hsperf;
 use crate::machine::cgroup::CpuCgroups;
-use crate::machine::clock::Clock;
+use crate::machine::clock::{Clock, unix_millis};
 use crate::machine::deadline::Deadline;
 use crate::machine::disks::{self, Disks, Timing};
 use crate::machine::host::HostRoot;
@@ -92,13 +92,12 @@ impl Sampler {
     }
 
     pub(crate) fn take(&mut self, running: &[Running], details: Details) -> Sample {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let listeners = &self.plan.config.this_node().listeners;
         let is_local = !listeners.is_empty() && listeners.iter().all(|it| it.bind.is_local());
         let only = is_local.then_some(Kind::Loopback);
         let mut sample = Sample {
             at: self.clock.now(),
-            wall_clock: since_1970.as_millis().try_into().unwrap_or_default(),
+            wall_clock: unix_millis(),
             processor: kernel::processor(&read("/proc/stat")),
             network: self.interfaces.add(&read("/proc/net/dev"), Kind::of, only),
             segments: kernel::segments(&read("/proc/net/snmp")),

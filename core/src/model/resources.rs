@@ -10,10 +10,14 @@ pub struct ResourceUse {
     /// The node's own clock at the sample, in milliseconds since 1970.
     pub at: i64,
     /// Bytes a second on the machine's network interfaces: clients, replication and other programs.
+    #[serde(rename = "network_in_bytes_per_second")]
     pub network_in: Option<u64>,
+    #[serde(rename = "network_out_bytes_per_second")]
     pub network_out: Option<u64>,
     /// Bytes a second that the JVM reads from disks, without those from the page cache, and that it writes to them.
+    #[serde(rename = "disk_read_bytes_per_second")]
     pub disk_read: Option<u64>,
+    #[serde(rename = "disk_written_bytes_per_second")]
     pub disk_written: Option<u64>,
     /// The time of a write on the JVM's slowest disk: that of the last probe, or the device's mean if that is longer.
     pub disk_write_micros: Option<u64>,

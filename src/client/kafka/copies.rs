@@ -14,7 +14,7 @@ use kafka_protocol::messages::{self as api, ApiKey};
 use crate::model::PartitionId;
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
-use super::requests::{CONSUMER, EARLIEST, LATEST, LIST_OFFSETS, topic_name};
+use super::requests::{CONSUMER, EARLIEST, LATEST, LIST_OFFSETS, UP_TO_LOG_END, topic_name};
 
 /// Version 10 can have records in zstd. From 11 on, the broker would look for a preferred replica to read from.
 const FETCH: Api = (ApiKey::Fetch, 10, 10);
@@ -25,9 +25,6 @@ const LOCAL_OFFSETS: Api = (ApiKey::ListOffsets, 8, 8);
 const EARLIEST_LOCAL: i64 = -4;
 /// With this replica id any replica answers ListOffsets, with the end of its log (`DEBUGGING_REPLICA_ID`).
 pub(super) const ANY_REPLICA: i32 = -2;
-/// With this one any replica answers Fetch, up to the end of its log. A broker uses it to copy a log between its disks
-/// (`FUTURE_LOCAL_REPLICA_ID`; `ReplicaManager.fetchMessages` in 2.6, `FetchParams` in 3.3 to 4.4).
-const OWN_COPY: i32 = -3;
 
 impl BrokerClient {
     /// The offset after the last record of each of this broker's replicas.
@@ -102,7 +99,7 @@ impl BrokerClient {
         let wanted = FetchPartition::default().with_partition(*index).with_fetch_offset(offset);
         let wanted = vec![wanted.with_partition_max_bytes(bytes)];
         let request = api::FetchRequest::default()
-            .with_replica_id(OWN_COPY.into())
+            .with_replica_id(UP_TO_LOG_END.into())
             .with_max_bytes(bytes)
             .with_topics(vec![FetchTopic::default().with_topic(topic_name(topic)).with_partitions(wanted)]);
         let answer: api::FetchResponse = self.call(FETCH, limit, &request).await?;

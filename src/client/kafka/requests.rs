@@ -73,7 +73,7 @@ const FETCH: Api = (ApiKey::Fetch, 11, 11);
 pub(super) const CONSUMER: i32 = -1;
 /// With this replica id any replica returns its records up to the end of its log (`FUTURE_LOCAL_REPLICA_ID`, see
 /// `FetchIsolation.of`). It counts as no follower, so it needs only the right to read, and moves no high watermark.
-const UP_TO_LOG_END: i32 = -3;
+pub(super) const UP_TO_LOG_END: i32 = -3;
 /// The id and epoch of a fetch request without a fetch session.
 const NO_SESSION: (i32, i32) = (0, -1);
 const FETCH_BYTES: i32 = 1024 * 1024;

@@ -76,7 +76,7 @@ pub async fn read_snapshot(config: &Config, limit: Duration) -> ClusterSnapshot 
         Ok(mut registered) => {
             // Brokers that use controllers are not registered in ZooKeeper, where the shared documents still are during
             // a migration.
-            if has_controllers(deciding) {
+            if deciding.uses_controllers() {
                 registered.brokers = live;
             }
             add_registered(&mut view, config, registered);
@@ -128,13 +128,6 @@ async fn read_partitions(deciding: &Config, store: &Store, broker: BrokerId, dea
     view
 }
 
-fn has_controllers(deciding: &Config) -> bool {
-    match deciding.kind {
-        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => false,
-        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => true,
-    }
-}
-
 /// Compares the topics in `view` with ZooKeeper, if the cluster has one.
 async fn confirm_topics(
     config: &Config,
@@ -144,7 +137,7 @@ async fn confirm_topics(
     deadline: Deadline,
     view: &mut ClusterSnapshot,
 ) {
-    if store_responds && !has_controllers(deciding) {
+    if store_responds && !deciding.uses_controllers() {
         let each = view.topics.iter_mut().map(|topic| (topic.name.as_str(), &mut topic.partitions));
         let partitions = each.flat_map(|(topic, list)| list.iter_mut().map(move |partition| (topic, partition)));
         view.unread.extend(correct_isrs(store, partitions, deadline).await.err());
@@ -152,7 +145,7 @@ async fn confirm_topics(
     }
     // After the move of the documents, the controllers leave ZooKeeper one after the other.
     if config.phase() >= Some(MigrationPhase::Copying)
-        && has_controllers(deciding)
+        && deciding.uses_controllers()
         && !store.has_moved()
         && !leads(deciding).await
     {
@@ -161,7 +154,7 @@ async fn confirm_topics(
 }
 
 async fn add_members(view: &mut ClusterSnapshot, deciding: &Config, members: Vec<MemberSeen>, limit: Duration) {
-    if has_controllers(deciding) && members.iter().any(|member| member.state == MemberState::NotServing) {
+    if deciding.uses_controllers() && members.iter().any(|member| member.state == MemberState::NotServing) {
         // The rest of the view is then that of only one of the clusters.
         let separate = quorum::separate(deciding, limit).await;
         view.unread.splice(..0, separate.map(|reason| format!("{}: {reason}", reason.code())));

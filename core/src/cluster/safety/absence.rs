@@ -65,7 +65,7 @@ fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condi
     let is_kept_current = config.with_live_zookeeper().is_some() && measured <= REPLACED_WITHIN;
     if is_kept_current && measured > CHANGE_SHOWS {
         // The disk may have got slower within its class.
-        let [doubtful, slow] = WRITE_CLASSES;
+        let [_, doubtful, slow] = WRITE_CLASSES;
         usage.disk_write_micros = usage.disk_write_micros.map(|it| if it >= doubtful { it.max(slow) } else { it });
     }
     Some(Condition {

@@ -23,8 +23,8 @@ use crate::machine::deadline::Deadline;
 use crate::model::BrokerId;
 
 use super::{
-    add_members, add_registered, add_store_error, add_topics, brokers, confirm_topics, deciding, has_controllers,
-    hidden_topics, members, min_insync, reassigning, set_aside_left,
+    add_members, add_registered, add_store_error, add_topics, brokers, confirm_topics, deciding, hidden_topics,
+    members, min_insync, reassigning, set_aside_left,
 };
 
 /// With this patience a command ends within 3 s.
@@ -63,7 +63,7 @@ pub(crate) async fn read(config: &Config, store: &Store, limit: Duration) -> Qui
     confirm_topics(config, deciding, store, shared.presences.is_ok(), deadline, &mut view).await;
     add_members(&mut view, deciding, replies.members, replies.patience.left().max(LAST_REQUEST)).await;
     add_shared(&mut view, config, &shared);
-    let registered = match has_controllers(deciding) {
+    let registered = match deciding.uses_controllers() {
         true => replies.live,
         false => shared.presences.is_ok().then(|| shared.brokers.clone()),
     };
@@ -119,7 +119,7 @@ async fn pace(config: &Config, limit: Duration) -> Result<Duration, String> {
 /// Tells whether the broker of a node has current metadata.
 async fn current_brokers(config: &Config, patience: Deadline) -> Result<impl Fn(&Node) -> bool, String> {
     let mut quorum = None;
-    if has_controllers(config) {
+    if config.uses_controllers() {
         let leader = quorum::leader(&Controller::all(config), patience.left()).await;
         if leader.is_none() && patience.is_over() {
             return Err("no controller is active, or it is slow, so the brokers and partitions are unknown; run kafka-node why on the nodes with a controller".to_owned());
