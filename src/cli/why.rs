@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use crate::checks::{Finding, Weight, stray_partitions};
+use crate::checks::{Finding, stray_partitions};
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
-use crate::diagnosis::node::{CLOCK_CODE, presences};
+use crate::diagnosis::node::{CLOCK_CODE, others_unknown, presences};
 use crate::diagnosis::standstill::{self, Scope};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -82,10 +82,7 @@ impl<'a> Answer<'a> {
         let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
         let mut standstills = standstills(node, report);
         let published = published.wait(Deadline::after(PRESENCES_LIMIT)).flatten().unwrap_or_default();
-        if let Some(reason) = published.why_outdated() {
-            let text = format!("the state of the other nodes is unknown: {reason}");
-            standstills.push(Finding::new(Weight::Note, "not-known", text, "run kafka-node why on each node"));
-        }
+        standstills.extend(published.why_outdated().as_deref().map(others_unknown));
         let online = published.parsed();
         Answer {
             report,
@@ -194,6 +191,7 @@ pub(super) fn as_reasons(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checks::Weight;
     use crate::report::status::NodeReport;
 
     fn report(ready: bool) -> StatusReport {

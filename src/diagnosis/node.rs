@@ -126,6 +126,11 @@ fn clock_findings(config: Config) -> Vec<Finding> {
     clocks.into_iter().map(|text| Finding::new(Weight::Warn, CLOCK_CODE, text, remedy)).collect()
 }
 
+pub(crate) fn others_unknown(reason: &str) -> Finding {
+    let text = format!("the state of the other nodes is unknown: {reason}");
+    Finding::new(Weight::Note, "not-known", text, "run kafka-node why on each node")
+}
+
 /// What the nodes publish; nothing for a single node, or if the cluster does not respond within `limit`. Blocks.
 pub(crate) fn presences(config: Config, limit: Duration) -> LastPresences {
     if config.nodes.len() < 2 {
