@@ -31,11 +31,13 @@ const MESSAGE: usize = 72;
 /// Offsets in `inet_diag_msg`.
 const DESTINATION: usize = 24;
 const COOKIE: usize = 44;
-/// Offsets in `tcp_info`. The last two exist since Linux 4.2 and 4.6.
+/// Offsets in `tcp_info`. Linux 3.10 has only the first two.
 const LAST_ACK_RECV: usize = 56;
 const TOTAL_RETRANS: usize = 100;
 const SEGS_OUT: usize = 136;
+const DATA_SEGS_IN: usize = 152;
 const DATA_SEGS_OUT: usize = 156;
+const RCV_OOOPACK: usize = 224;
 /// The kernel sends no longer datagram.
 const BUFFER: usize = 32 * 1024;
 /// Milliseconds without an acknowledgement, after which a connection is idle or its peer is dead.
@@ -94,6 +96,8 @@ impl Links {
         let earlier = if is_silent { &segments } else { before.get(&cookie).unwrap_or(&segments) };
         let total = self.totals.entry(node).or_default();
         total.retransmitted += segments.retransmitted.saturating_sub(earlier.retransmitted);
+        total.received += segments.received.saturating_sub(earlier.received);
+        total.out_of_order += segments.out_of_order.saturating_sub(earlier.out_of_order);
         if let Some((now, earlier)) = segments.sent.zip(earlier.sent) {
             *total.sent.get_or_insert(0) += now.saturating_sub(earlier);
         }
@@ -148,7 +152,12 @@ fn connection(message: &[u8]) -> Option<Connection> {
         cookie: u64::from_ne_bytes(field(message, COOKIE)?),
         remote,
         is_silent: number(LAST_ACK_RECV)? >= SILENT,
-        segments: Segments { sent, retransmitted: number(TOTAL_RETRANS)?.into() },
+        segments: Segments {
+            sent,
+            retransmitted: number(TOTAL_RETRANS)?.into(),
+            received: number(DATA_SEGS_IN).unwrap_or(0).into(),
+            out_of_order: number(RCV_OOOPACK).unwrap_or(0).into(),
+        },
     })
 }
 
@@ -192,7 +201,10 @@ mod tests {
     #[test]
     fn linux_3_10_tells_only_the_retransmissions() {
         let bytes = message(1, 104, 0, 7);
-        assert_eq!(connection(&bytes).unwrap().segments, Segments { sent: None, retransmitted: 7 });
+        assert_eq!(
+            connection(&bytes).unwrap().segments,
+            Segments { sent: None, retransmitted: 7, ..Segments::default() }
+        );
         assert!((0..bytes.len()).all(|length| connection(&bytes[..length]).is_none()));
     }
 

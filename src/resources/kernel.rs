@@ -40,7 +40,7 @@ pub(super) fn segments(snmp: &str) -> Option<Segments> {
     let mut lines = snmp.lines().filter(|line| line.starts_with("Tcp:")).map(str::split_ascii_whitespace);
     let columns = lines.next()?.zip(lines.next()?);
     let column = |wanted| columns.clone().find(|(name, _)| *name == wanted)?.1.parse().ok();
-    Some(Segments { sent: column("OutSegs"), retransmitted: column("RetransSegs")? })
+    Some(Segments { sent: column("OutSegs"), retransmitted: column("RetransSegs")?, ..Segments::default() })
 }
 
 /// Parses `/proc/PID/io`. A write counts when it reaches the page cache.
@@ -119,7 +119,7 @@ mod tests {
         let stat = "cpu  1 2 4 8 16 32 64 128 256 512\ncpu0 1\ncpu1 1\nintr 5\n";
         assert_eq!(processor(stat), Some(Processor { cores: 2, busy: 103, stolen: 128, total: 255 }));
         let snmp = "Ip: A\nIp: 1\nTcp: MaxConn OutSegs RetransSegs\nTcp: -1 90 7\n";
-        assert_eq!(segments(snmp), Some(Segments { sent: Some(90), retransmitted: 7 }));
+        assert_eq!(segments(snmp), Some(Segments { sent: Some(90), retransmitted: 7, ..Segments::default() }));
         let io = "rchar: 9\nread_bytes: 1\nwrite_bytes: 2\ncancelled_write_bytes: 3\n";
         assert_eq!(storage(io), Some(Traffic { input: 1, output: 2 }));
         assert_eq!((processor("cpu  1 2\n"), segments("Tcp: OutSegs\n"), storage("")), (None, None, None));

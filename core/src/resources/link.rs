@@ -14,6 +14,8 @@ const FEWEST: f64 = 0.2;
 const SUSPECT: f64 = 0.002;
 /// The share of the segments to one node. TCP needs far less to find the speed of a full link.
 const LOSSY: f64 = 0.02;
+/// The share of those from one node that arrive after a gap. One lost segment puts many out of order.
+const GAPPY: f64 = 0.05;
 /// Segments a second, below which connections say nothing about their link.
 const IN_USE: f64 = 1.0;
 
@@ -38,13 +40,17 @@ pub(super) fn packet_loss(window: Window, own: &NodeName, nodes: usize) -> Optio
     };
     Some(Shortage::new(
         Shortage::PACKET_LOSS,
-        format!("the network link loses packets: {} % of those to {connections} are sent again", percent(share)),
+        format!(
+            "the network link loses packets: {} % of those to or from {connections} are sent again or arrive late",
+            percent(share)
+        ),
         "run ip -s link on that node, and check its cable, switch port and firewall; kafka-node stop there relieves \
          the clients",
     ))
 }
 
-/// The share of the segments to `node` that were sent again; `None` if there are hardly any.
+/// The share of the segments to `node` that were sent again, or else of those from it that were out of order;
+/// `None` if there are hardly any.
 fn loss(window: Window, node: &NodeName, nodes: usize) -> Option<f64> {
     let rate = |counter: fn(&Segments) -> Option<u64>| window.rate(|it| counter(it.links.get(node)?));
     let retransmitted = rate(|it| Some(it.retransmitted))?;
@@ -52,7 +58,10 @@ fn loss(window: Window, node: &NodeName, nodes: usize) -> Option<f64> {
     if sent < IN_USE {
         return None;
     }
-    Some(if retransmitted >= FEWEST { retransmitted / sent } else { 0.0 })
+    let outgoing = if retransmitted >= FEWEST { retransmitted / sent } else { 0.0 };
+    // A broker that only follows hardly retransmits: each segment of a large reply acknowledges its request.
+    let incoming = ratio(rate(|it| Some(it.out_of_order))?, rate(|it| Some(it.received))?).unwrap_or_default();
+    Some(if outgoing < LOSSY && incoming >= GAPPY { incoming } else { outgoing })
 }
 
 fn sent_by_machine(window: Window) -> f64 {

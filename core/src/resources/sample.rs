@@ -60,6 +60,9 @@ pub struct Segments {
     /// `None` for a connection before Linux 4.2.
     pub sent: Option<u64>,
     pub retransmitted: u64,
+    /// Of connections, since Linux 5.4; otherwise 0.
+    pub received: u64,
+    pub out_of_order: u64,
 }
 
 #[derive(Clone, Debug, Default)]

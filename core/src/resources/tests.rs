@@ -200,13 +200,14 @@ fn only_the_node_that_loses_packets_to_most_others_names_its_link() {
             let total = |(sent, again): (Option<u64>, u64)| Segments {
                 sent: sent.map(|sent| sent * seconds),
                 retransmitted: again * seconds,
+                ..Segments::default()
             };
             it.segments = Some(total((Some(300), 30)));
             it.links = ["n2", "n3"].map(NodeName::new).into_iter().zip(links.map(total)).collect();
         })
     };
     let [lossy, clean, dead] = [(Some(100), 10), (Some(1000), 1), (Some(0), 0)];
-    assert!(with([lossy, lossy]).contains("10 % of those to 2 other nodes"));
+    assert!(with([lossy, lossy]).contains("10 % of those to or from 2 other nodes"));
     assert!(with([(None, 10); 2]).starts_with("packet-loss"), "Linux 3.10");
     assert_eq!([[lossy, clean], [lossy, dead], [clean, clean]].map(with), [""; 3]);
 }
@@ -233,4 +234,19 @@ fn changing_figures_replace_stored_facts_only_once_a_minute() {
     assert!(!facts(60_000, 1000, Shortage::SWAPPING).is_like(&stored));
     assert!(!facts(1, 20_000, Shortage::SWAPPING).is_like(&stored));
     assert!(!facts(1, 1000, Shortage::DISK_SLOW).is_like(&stored));
+}
+
+#[test]
+fn a_broker_that_only_follows_names_its_link_by_the_gaps() {
+    let with = |gaps: [u64; 2]| {
+        named(|it| {
+            let seconds = it.at.since_origin().as_secs();
+            let usual = Segments { sent: Some(100 * seconds), received: 1000 * seconds, ..Segments::default() };
+            let links = gaps.map(|gaps| Segments { out_of_order: gaps * seconds, ..usual });
+            it.segments = Some(Segments { retransmitted: seconds, ..usual });
+            it.links = ["n2", "n3"].map(NodeName::new).into_iter().zip(links).collect();
+        })
+    };
+    assert!(with([200, 200]).starts_with("packet-loss"));
+    assert_eq!([[200, 0], [20, 20]].map(with), [""; 2]);
 }
