@@ -147,22 +147,39 @@ impl Bed {
         self.nodes().for_each(|n| drop(self.until(n, "ready", super::START, super::ready)));
     }
 
-    /// Kills the processes of all nodes, but not that of a `client`, and empties what a boot empties.
-    pub fn cut_power(&mut self, client: Option<u32>) {
-        for n in self.nodes() {
-            let tasks = fs::read_dir(format!("/proc/{}/task", self.supervisor(n))).expect("a supervisor").flatten();
-            let children: String = tasks.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-            signal(self.supervisor(n), Signal::SIGKILL);
-            children.split_whitespace().flat_map(str::parse).for_each(|pid| signal(pid, Signal::SIGKILL));
+    /// Kills the processes of all nodes, but not that of a `client`, and empties what a boot empties. The page cache stays.
+    pub fn kill_all(&mut self, client: Option<u32>) {
+        self.kill(&Vec::from_iter(self.nodes()), client);
+        self.nodes().for_each(|n| self.empty_runtime_dir(n));
+    }
+
+    /// Kills the processes of these nodes, but not that of a `client`.
+    pub fn kill(&mut self, nodes: &[usize], client: Option<u32>) {
+        for n in nodes {
+            let children = self.children(*n);
+            signal(self.supervisor(*n), Signal::SIGKILL);
+            children.into_iter().for_each(|pid| signal(pid, Signal::SIGKILL));
         }
-        self.nodes().for_each(|n| _ = self.ended(n, super::STOP));
+        nodes.iter().for_each(|n| _ = self.ended(*n, super::STOP));
+        let spared = Vec::from_iter(self.nodes().filter(|n| !nodes.contains(n)).map(|n| format!("/kafkanode{n}/")));
         self.until(1, "without JVMs", super::STOP, |_| {
-            let left = self.processes().into_iter().filter(|(pid, _)| Some(*pid) != client);
-            left.inspect(|(pid, _)| signal(*pid, Signal::SIGKILL)).count() == 0
+            let mut left = self.processes();
+            left.retain(|(pid, line)| Some(*pid) != client && !spared.iter().any(|it| line.contains(it)));
+            left.iter().for_each(|(pid, _)| signal(*pid, Signal::SIGKILL));
+            left.is_empty()
         });
-        for runtime_dir in self.nodes().map(|n| self.node_dir(n).join("run")) {
-            fs::remove_dir_all(&runtime_dir).and_then(|()| fs::create_dir(&runtime_dir)).expect("an empty directory");
-        }
+    }
+
+    /// The child processes of the supervisor of node `n`.
+    pub fn children(&self, n: usize) -> Vec<u32> {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.supervisor(n))).expect("a supervisor").flatten();
+        let children: String = tasks.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
+        children.split_whitespace().flat_map(str::parse).collect()
+    }
+
+    pub fn empty_runtime_dir(&self, n: usize) {
+        let runtime_dir = self.node_dir(n).join("run");
+        fs::remove_dir_all(&runtime_dir).and_then(|()| fs::create_dir(&runtime_dir)).expect("an empty directory");
     }
 
     /// Kills the supervisor of node `n`, and starts the next one, which adopts the JVMs.

@@ -83,8 +83,8 @@ fn is_copying(directory: PathBuf) -> bool {
     fs::read_dir(directory).expect("a directory").flatten().any(|it| it.path().to_string_lossy().ends_with("-future"))
 }
 
-/// Removes the first directory, which has KRaft's metadata log, and cuts the power while `apply` drains it.
-fn cut_power_during_a_drain(bed: &mut Bed, net: &str) -> Vec<u64> {
+/// Removes the first directory, which has KRaft's metadata log, and kills all nodes while `apply` drains it.
+fn kill_all_during_a_drain(bed: &mut Bed, net: &str) -> Vec<u64> {
     bed.start_all();
     fill_topic(net);
     let before = sizes(bed, &["kafka-a", "kafka-b"]);
@@ -93,7 +93,7 @@ fn cut_power_during_a_drain(bed: &mut Bed, net: &str) -> Vec<u64> {
     let (begun, said) = say(bed, 1, &["apply", "--yes", "--detach", "--throttle", "1k"]);
     assert!(begun, "{said}");
     bed.until(1, "draining", START, |_| NODES.iter().any(|n| is_copying(bed.node_dir(*n).join("kafka-b"))));
-    bed.cut_power(None);
+    bed.kill_all(None);
     bed.start_all();
     assert_eq!(sizes(bed, &["kafka-a", "kafka-b"]), before);
     for n in NODES {
@@ -137,11 +137,11 @@ fn apply_a_setting_that_fails_at_the_start(bed: &Bed) {
 }
 
 #[test]
-fn a_drain_survives_a_power_cut_and_a_broker_a_bad_setting_with_zookeeper() {
+fn a_drain_survives_a_kill_of_all_nodes_and_a_broker_a_bad_setting_with_zookeeper() {
     budget::take(4, 170);
     let net = "127.0.176";
     let mut bed = bed(net, JAVA_11);
-    let before = cut_power_during_a_drain(&mut bed, net);
+    let before = kill_all_during_a_drain(&mut bed, net);
     finish_drain(&bed, &before);
     apply_a_setting_that_fails_at_the_start(&bed);
 }
@@ -150,12 +150,12 @@ mod variants {
     use super::*;
 
     #[test]
-    fn a_drain_survives_a_power_cut_with_kraft() {
+    fn a_drain_survives_a_kill_of_all_nodes_with_kraft() {
         budget::take(4, 120);
         let net = "127.0.179";
         let mut bed = bed(net, JAVA_17);
         use_kraft(&bed);
-        let before = cut_power_during_a_drain(&mut bed, net);
+        let before = kill_all_during_a_drain(&mut bed, net);
         finish_drain(&bed, &before);
     }
 }

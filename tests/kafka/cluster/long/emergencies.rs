@@ -237,7 +237,7 @@ fn deleted_segments(bed: &Bed, clients: &Clients) {
 fn erased_topic_id(bed: &mut Bed) {
     let file = directory(bed, 1, "refused-0").join("partition.metadata");
     let text = fs::read(&file).expect("read");
-    bed.cut_power(None);
+    bed.kill_all(None);
     fs::write(&file, "").expect("written");
     let said = say(bed, 1, &["check"]).1;
     assert!(said.contains("erased the id of a topic") && said.contains("refused-0/partition.metadata"), "{said}");
@@ -291,7 +291,7 @@ fn stuck_partitions(mut bed: Bed, net: &str) {
         erased_topic_id(&mut bed);
     }
     deleted_segments(&bed, &clients);
-    bed.cut_power(None);
+    bed.kill_all(None);
     support(&bed, "stopped.tar");
 }
 

@@ -1,4 +1,4 @@
-//! The two jobs of `apply` on two brokers, under load and with a power cut in each.
+//! The two jobs of `apply` on two brokers, under load and with a kill of all nodes in each.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,16 +85,16 @@ async fn is_moving() -> Option<()> {
 }
 
 /// Returns the replicas and the leader of each partition at the end.
-fn cut_power_during(bed: &mut Bed, job: &[&str]) -> Vec<PartitionSeen> {
+fn kill_all_during(bed: &mut Bed, job: &[&str]) -> Vec<PartitionSeen> {
     let succeeds = |bed: &Bed, n: usize, words: &[&[&str]], text: &str| {
         let (is_ok, said) = say(bed, n, &[&["apply"][..], &words.concat()].concat());
         assert!(is_ok && said.contains(text), "{said}\n{}", bed.story(n));
     };
     succeeds(bed, 1, &[job, &["--yes", "--detach", "--throttle", "4k"]], "the job has started");
     run(until("a move", is_moving));
-    bed.cut_power(None);
+    bed.kill_all(None);
     bed.start_all();
-    run(until("the move after the power cut", is_moving));
+    run(until("the move after the kill", is_moving));
     succeeds(bed, 2, &[&["--yes", "--json"]], "\"changed\": false");
     succeeds(bed, 1, &[&["resume", "--throttle", "50m"]], "job, started by");
     succeeds(bed, 1, &[&["status", "--watch"]], "the job is done");
@@ -103,7 +103,7 @@ fn cut_power_during(bed: &mut Bed, job: &[&str]) -> Vec<PartitionSeen> {
 }
 
 #[test]
-fn both_jobs_survive_a_power_cut_under_load() {
+fn both_jobs_survive_a_kill_of_all_nodes_under_load() {
     budget::take(4, 150);
     let mut bed = bed(NET, JAVA_17);
     use_kraft(&bed);
@@ -114,9 +114,9 @@ fn both_jobs_survive_a_power_cut_under_load() {
         move || run(load(stops))
     });
 
-    let even = cut_power_during(&mut bed, &["balance"]);
+    let even = kill_all_during(&mut bed, &["balance"]);
     assert_eq!(even.iter().filter(|it| it.replicas == [BrokerId(2)]).count(), 2, "{even:?}");
-    for it in cut_power_during(&mut bed, &["replication-factor", "2", "--all"]) {
+    for it in kill_all_during(&mut bed, &["replication-factor", "2", "--all"]) {
         let first = even.iter().find(|before| before.index == it.index).map(|before| before.replicas[0]);
         assert_eq!((it.in_sync.len(), Some(it.replicas[0])), (2, first), "{it:?}");
     }

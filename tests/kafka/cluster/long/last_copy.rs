@@ -77,9 +77,9 @@ pub fn filled(bed: &mut Bed, net: &'static str) -> Topic {
     orders
 }
 
-/// The power fails, and the `disks` of node 3 with it. That node is up first. Returns its first verdict.
-fn power_cut_with_dead_disks(bed: &mut Bed, orders: &Topic, disks: &[&str]) -> Value {
-    bed.cut_power(None);
+/// All nodes are killed, and node 3 loses its `disks`. That node is up first. Returns its first verdict.
+fn kill_with_dead_disks(bed: &mut Bed, orders: &Topic, disks: &[&str]) -> Value {
+    bed.kill_all(None);
     empty(bed, 3, disks);
     for n in [1, 2] {
         delay_broker(bed, n, true);
@@ -100,7 +100,7 @@ fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() 
     let net = "127.0.161";
     let mut bed = Bed::new(net, 3, JAVA_11, "").with_one_member();
     let orders = filled(&mut bed, net);
-    let first = power_cut_with_dead_disks(&mut bed, &orders, &["kafka-a", "kafka-b"]);
+    let first = kill_with_dead_disks(&mut bed, &orders, &["kafka-a", "kafka-b"]);
     assert!(waits_for(&first, HELD) && why(&first).contains("kafkanode1"), "{first:#}");
     assert!(!bed.log_text(3).contains("kafka-node recover"), "it starts unaided\n{}", bed.story(3));
     survivors::the_fullest_one_leads(&mut bed, net);
@@ -115,14 +115,14 @@ fn a_combined_node_of_a_dynamic_quorum_votes_while_its_broker_waits() {
     aged::configure(&bed);
     let orders = filled(&mut bed, net);
     aged::delete_log_prefixes(&bed);
-    bed.cut_power(None);
+    bed.kill_all(None);
     empty(&bed, 3, &MACHINE);
     bed.nodes().rev().for_each(|n| bed.start(n));
     follow_advice(&bed);
     orders.assert_replicated(200);
 
     // Node 2 loses the disk without the metadata log, and node 3 stays down at first.
-    bed.cut_power(None);
+    bed.kill_all(None);
     empty(&bed, 2, &["kafka-b"]);
     bed.start(2);
     let voter =
@@ -150,7 +150,7 @@ mod variants {
         let mut bed = kraft_bed(net, 3, KAFKA_4, &separate_controller()).with_one_member();
         let orders = filled(&mut bed, net);
         // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
-        power_cut_with_dead_disks(&mut bed, &orders, &MACHINE);
+        kill_with_dead_disks(&mut bed, &orders, &MACHINE);
         survivors::the_fullest_one_leads(&mut bed, net);
     }
 
@@ -160,7 +160,7 @@ mod variants {
         let net = "127.0.163";
         let mut bed = kraft_bed(net, 3, KAFKA_4, "combined = true");
         let orders = filled(&mut bed, net);
-        bed.cut_power(None);
+        bed.kill_all(None);
         empty(&bed, 3, &MACHINE);
         bed.nodes().rev().for_each(|n| bed.start(n));
         follow_advice(&bed);
@@ -170,7 +170,7 @@ mod variants {
         // It is the last to start, by a moment.
         let leads = |n: usize| bed.status(n)["services"]["controller"]["role"] == "leader";
         let order = if leads(1) { [1, 2, 3] } else { [2, 3, 1] };
-        bed.cut_power(None);
+        bed.kill_all(None);
         order[..2].iter().for_each(|n| empty(&bed, *n, &MACHINE));
         order.into_iter().for_each(|n| bed.start(n));
         follow_advice(&bed);

@@ -124,7 +124,7 @@ fn loses_records(is_kraft: bool) {
     let series = "kafka_node_loss{loss=\"records-truncated\",topic=\"killed\",partition=\"0\"} 1";
     assert!(metrics.contains(series), "{metrics}");
     assert_eq!(bed.status(STALE)["losses"], Value::Null);
-    bed.cut_power(None);
+    bed.kill_all(None);
 }
 
 #[test]

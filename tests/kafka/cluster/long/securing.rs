@@ -62,14 +62,14 @@ fn works_and_shows_no_secret(bed: &Bed) {
     texts.chain([findings]).for_each(|text| assert_no_secret(bed, &text));
 }
 
-/// Cuts the power as soon as one broker was started with this line in its properties.
-fn cut_power_at(bed: &mut Bed, line: &str, load: &Load) {
+/// Kills all nodes as soon as one broker was started with this line in its properties.
+fn kill_all_at(bed: &mut Bed, line: &str, load: &Load) {
     let has_line =
         |n| fs::read_to_string(bed.node_dir(n).join("run/server.properties")).is_ok_and(|it| it.contains(line));
     bed.until(1, line, STAGES, |_: &Value| {
         bed.nodes().any(|n| has_line(n) && pid_of(&bed.status(n), "kafka").is_some())
     });
-    bed.cut_power(Some(load.pid()));
+    bed.kill_all(Some(load.pid()));
     bed.start_all();
 }
 
@@ -200,15 +200,15 @@ mod variants {
     }
 
     #[test]
-    fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_power_cut_in_each_half() {
+    fn an_open_cluster_of_2_6_becomes_a_secured_one_of_4_4_with_a_kill_of_all_nodes_in_each_half() {
         budget::take(8, 600);
         let mut bed = migration::bed("127.0.196", 3);
         let (load, strangers) =
-            secure(&mut bed, |bed, load| cut_power_at(bed, "inter.broker.listener.name=SASL_SSL", load));
+            secure(&mut bed, |bed, load| kill_all_at(bed, "inter.broker.listener.name=SASL_SSL", load));
         assert_eq!(anonymous_rights("127.0.196"), [""; 0]);
 
         run(&bed, "upgrade --to 4.4.0 --yes --soak 0 --through --fast --detach", true, "");
-        cut_power_at(&mut bed, "process.roles=broker", &load);
+        kill_all_at(&mut bed, "process.roles=broker", &load);
         strangers.are_refused(&bed);
         run(&bed, "upgrade status --watch", true, "all nodes run Kafka 4.4.0");
         strangers.are_refused(&bed);

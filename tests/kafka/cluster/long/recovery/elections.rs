@@ -56,7 +56,7 @@ mod variants {
         run(&bed, leader, RESTORE, true, "nothing to do");
         freeze(&bed, other);
         run(&bed, leader, RESTORE, false, "no majority of the controllers confirms the active one");
-        bed.cut_power(None);
+        bed.kill_all(None);
     }
 
     #[test]
@@ -73,6 +73,6 @@ mod variants {
         }
         follow_advice(&bed);
         orders.assert_replicated(200);
-        bed.cut_power(None);
+        bed.kill_all(None);
     }
 }

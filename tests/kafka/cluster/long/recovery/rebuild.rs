@@ -22,9 +22,9 @@ fn remove_metadata(bed: &Bed, n: usize) {
     }
 }
 
-/// A power cut, after which no node has metadata.
+/// All nodes are killed, and then none has metadata.
 fn lose_metadata(bed: &mut Bed) {
-    bed.cut_power(None);
+    bed.kill_all(None);
     bed.nodes().for_each(|n| remove_metadata(bed, n));
     bed.nodes().for_each(|n| bed.start(n));
     for n in bed.nodes() {
@@ -186,7 +186,7 @@ mod variants {
         let mut bed =
             kraft_bed("127.0.152", 3, KAFKA_4, &format!("quorum = 'dynamic'\n{}\n{snapshots}", separate_controller()));
         fill(&mut bed, "before");
-        bed.cut_power(None);
+        bed.kill_all(None);
         remove_metadata(&bed, 1);
         remove_metadata(&bed, 2);
         [1, 2].into_iter().for_each(|n| bed.start(n));

@@ -14,7 +14,7 @@ public class Load {
         Properties properties = new Properties();
         properties.load(new FileReader(serversAndProperties[1]));
         properties.put("bootstrap.servers", serversAndProperties[0]);
-        // A power cut of all nodes on a busy machine takes longer than the default.
+        // A restart of all nodes on a busy machine takes longer than the default.
         properties.put("delivery.timeout.ms", "300000");
         Set<String> unread = ConcurrentHashMap.newKeySet();
         AtomicLong failed = new AtomicLong(), longest = new AtomicLong();
