@@ -18,6 +18,7 @@ mod firewall;
 mod home_link;
 mod hosts;
 mod init;
+mod mount_order;
 mod package;
 mod release;
 mod step;
@@ -105,6 +106,7 @@ impl<'a> Machine<'a> {
             steps.extend(self.directory(path, max_mode, why, owner));
         }
         steps.extend(self.config.kafka.log_dirs.iter().filter_map(|path| self.lost_and_found(path)));
+        steps.extend(self.mount_order());
         steps.extend(self.config.security.enabled.then(|| self.bundle(owner)));
         let forbidden = surroundings::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {

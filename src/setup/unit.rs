@@ -119,6 +119,9 @@ impl Machine<'_> {
             found.push(step);
         }
         let provides_files = found.iter().any(|step| matches!(step, Ok(Some(_))));
+        if !directories.is_empty() {
+            found.push(Ok(self.mount_order().filter(|step| step.state == State::Change)));
+        }
         let mut limited = None;
         match opens.then(|| firewall::active(self.programs, config).transpose()).flatten() {
             Some(Ok(firewall)) => {
@@ -208,7 +211,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    fn data_directories(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
+    pub(super) fn data_directories(&self) -> impl Iterator<Item = (&'static str, PathBuf)> {
         self.config.this_node().roles.iter().flat_map(|role| data_directories(self.config, role))
     }
 

@@ -113,3 +113,29 @@ fn a_strict_umask_closes_no_directory_and_a_read_only_disk_is_tried_again() {
         assert!(text.contains(line), "{line}: {text}");
     }
 }
+
+#[test]
+fn a_data_disk_keeps_its_directories_in_a_power_cut_and_outlives_the_unit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = "node = [{ name = 'kafkanode1', id = 1 }]\nzookeeper.data_dir = '/mnt/disk-2/zookeeper'\n\
+                  kafka.log_dirs = ['/mnt/disk-2/kafka']\n";
+    fs::write(dir.path().join("kafka-node.toml"), config).expect("written");
+    let script = r#"cd "$3"; chmod 755 .; set -- "$2" --config "$3/kafka-node.toml" --node kafkanode1 setup --yes
+        mkdir -p /mnt/disk-2 /run/systemd/system
+        printf '#!/bin/sh\necho "$@" >>/mnt/told\n' >/mnt/systemctl; chmod +x /mnt/systemctl
+        mount --bind /mnt/systemctl "$(command -v systemctl)"
+        truncate -s 400M image; mkfs.xfs -q image; mount -o loop image /mnt/disk-2
+        "$@"
+        mountpoint -q /mnt/disk-2; xfs_io -x -c shutdown /mnt/disk-2
+        cp --sparse=always image copy; umount /mnt/disk-2; mount -o loop,nouuid copy /mnt/disk-2
+        stat -c '%n %U' /mnt/disk-2/*; cat /etc/systemd/system/kafka-node.service.d/mounts.conf /mnt/told
+        "$@"
+    "#;
+    let text = words(&apart(dir.path(), script));
+    let order = "[Unit]\nAfter=mnt-disk\\x2d2.mount\n";
+    for line in
+        ["/mnt/disk-2/kafka kafka\n/mnt/disk-2/zookeeper kafka", order, "\ndaemon-reload\n", "nothing to change"]
+    {
+        assert!(text.contains(line), "{line}: {text}");
+    }
+}

@@ -327,6 +327,7 @@ pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 /// A client with librdkafka.
 pub const KCAT: Program = ("kcat", "kcat", "kcat");
 pub const MKFS_EXT4: Program = ("mkfs.ext4", "e2fsprogs", "e2fsprogs");
+pub const XFS_IO: Program = ("xfs_io", "xfsprogs", "xfsprogs");
 pub const QEMU: Program = ("/usr/bin/qemu-aarch64", "qemu-user", "qemu-user");
 /// Only Debian and Ubuntu have this package.
 pub const ARM64_LIBC: Program =

@@ -16,7 +16,9 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::cargo::cargo;
-use crate::fetch::{self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCAT, LINTIAN, MKFS_EXT4, RPMBUILD};
+use crate::fetch::{
+    self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCAT, LINTIAN, MKFS_EXT4, RPMBUILD, XFS_IO,
+};
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
 use crate::{demo, files, package, policy, testbed};
@@ -414,7 +416,7 @@ fn last_release(task: &Task) -> Result<PathBuf> {
 /// Downloads what the tests on real JVMs need.
 fn fetch_all(task: &Task) -> Result<Variables> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, KCAT, MKFS_EXT4];
+    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, KCAT, MKFS_EXT4, XFS_IO];
     fetch::programs(task, &programs, "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
