@@ -2,15 +2,17 @@
 //! `cli::reboot` call it. The supervisor is not root, so it only writes a reboot order: a file that activates
 //! `kafka-node-reboot.path`. The services stop when systemd stops the unit.
 //!
-//! Effects: runs systemd's programs, reboots the machine, and writes the reboot order to `state_dir`.
+//! Effects: runs systemd's programs, reboots the machine, and writes to its consoles and the reboot order to `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
-use std::io;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::fcntl::OFlag;
 use thiserror::Error;
 
 use crate::model::SystemOutcome;
@@ -141,6 +143,16 @@ pub fn local_time(programs: &mut dyn Programs) -> Result<(u32, u32), String> {
     match numbers.as_slice() {
         [day @ 1..=7, hour @ 0..=23, minute @ 0..=59] => Ok((day - 1, hour * 60 + minute)),
         _ => Err(format!("date printed \"{}\"", output.trim())),
+    }
+}
+
+/// Writes `text` to the screen and the serial console, where older versions of systemd show nothing of STATUS. The group
+/// `tty` may write to these devices, but not to `/dev/console`. `StandardOutput=journal+console` would silence systemd there.
+pub(crate) fn to_consoles(text: &str) {
+    let flags = OFlag::O_NOCTTY | OFlag::O_NONBLOCK;
+    for name in fs::read_to_string("/sys/class/tty/console/active").unwrap_or_default().split_whitespace() {
+        let console = fs::File::options().write(true).custom_flags(flags.bits()).open(Path::new("/dev").join(name));
+        let _ = console.and_then(|mut console| console.write_all(format!("\r\n{text}\r\n").as_bytes()));
     }
 }
 

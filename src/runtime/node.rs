@@ -21,6 +21,7 @@ use tokio::time::{sleep_until, timeout};
 use crate::config::Gate;
 use crate::jvm::children::{Children, find_runs};
 use crate::jvm::{Order, remove_stale_pipes, started};
+use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::background::{Blocking, spawn_blocking};
 use crate::machine::clock::{rfc3339_millis, unix_millis};
 use crate::machine::node_lock::{StartError, mark_stop, unmark_stop};
@@ -29,7 +30,7 @@ use crate::membership::had_replicas;
 use crate::membership::voters::replace;
 use crate::model::{
     DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
-    Shortage, StopCause, UpgradeSeen,
+    Shortage, Span, StopCause, UpgradeSeen,
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
@@ -651,16 +652,26 @@ impl Node {
         self.probes.follow(plan::as_running(&self.plan, &running));
     }
 
-    /// Shows on all terminals why a machine is not shutting down yet, because the operator who requested the shutdown
-    /// looks there first.
+    /// Shows on the console and all terminals why a machine is not shutting down yet, because the operator who requested
+    /// the shutdown looks there first.
     fn wall(&self, notice: &Notice) {
-        let goes_down = match notice {
-            Notice::GateWaits { kind: DownKind::Stop, .. } | Notice::GateExpired { .. } => true,
-            _ => false, // no other notice delays a shutdown
+        let stop = &self.plan.config.stop;
+        let text = match notice {
+            Notice::GateWaits { kind: DownKind::Stop, .. } => format!(
+                "kafka-node: {notice}; it waits at most {}; help: log in again and run kafka-node why; to end the wait: \
+                 kafka-node stop --now",
+                Span(stop.gate_limit)
+            ),
+            Notice::GateExpired { .. } => format!("kafka-node: {notice}"),
+            _ => return, // no other notice delays a shutdown
         };
-        if goes_down && self.plan.config.stop.gate == Gate::Shutdown {
-            let (journal, text) = (self.reporter.journal.clone(), format!("kafka-node: {notice}"));
+        if stop.gate == Gate::Shutdown {
+            let journal = self.reporter.journal.clone();
             spawn_blocking(move || {
+                // Outside of the unit, the machine's console is not ours.
+                if is_for_the_journal() {
+                    reboot::to_consoles(&text);
+                }
                 if let Err(error) = wall(&text) {
                     journal.say(Priority::Debug, format!("cannot write the message to the terminals: {error}"));
                 }

@@ -252,7 +252,10 @@ fn a_roll_reboots_by_the_path_unit_and_nothing_reboots_unasked() {
         found.map(|directive| directive.value).collect()
     };
     assert!(value_of("Wants").split(' ').any(|unit| unit == "kafka-node-reboot.path"), "a roll would wait for ever");
-    assert!(value_of("After").split(' ').any(|unit| unit == "dbus.service"), "systemd is asked through it in a stop");
+    let outlives = |name: &str| of("kafka-node.service", "After").join(" ").split(' ').any(|unit| unit == name);
+    assert!(outlives("dbus.service"), "systemd is asked through it in a stop");
+    let login = ["sshd.service", "ssh.service", "systemd-user-sessions.service"];
+    assert!(login.into_iter().all(outlives), "a held reboot would lock the operator out");
     assert_eq!(value_of("SupplementaryGroups"), "tty", "wall reaches nobody without it");
     let [service, path, timer, ..] = BESIDE;
     let file = "/var/lib/kafka-node/reboot-wanted";

@@ -370,7 +370,8 @@ fn gate(
         return write!(f, "kafka-node is checking whether it is safe to {kind}");
     }
     write!(f, "not safe to {kind} yet: {}", List(denials, "; "))?;
-    left.map_or(Ok(()), |left| write!(f, "; stops anyway in {}", Span(whole_seconds(left))))
+    // The console of a shutdown shows only the end.
+    left.map_or(Ok(()), |left| write!(f, "; stops anyway in {}; cause: {}", Span(whole_seconds(left)), denials[0].code))
 }
 
 fn without_leader(offline: u32) -> &'static str {
