@@ -39,5 +39,6 @@ pub mod takeover;
 pub(crate) mod trial;
 pub mod upgrade;
 pub mod workflow;
+pub(crate) mod write_back;
 
 pub use kafka_node_core::{model, plan, supervisor};

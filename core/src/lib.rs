@@ -24,3 +24,4 @@ pub mod supervisor;
 pub mod takeover;
 pub mod upgrade;
 pub mod workflow;
+pub mod write_back;

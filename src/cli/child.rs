@@ -27,6 +27,7 @@ use crate::runtime::{fulfil, release_signals};
 use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::inquire_directly;
 use crate::upgrade::work::{execute, recall};
+use crate::write_back::{aftermath, writer};
 
 use super::Exit;
 use super::common::{block_on, fail, print};
@@ -53,6 +54,11 @@ pub(super) fn child() -> Exit {
 
 pub(super) fn probe_disks() -> Exit {
     disks::serve();
+    Exit::Yes
+}
+
+pub(super) fn write_back() -> Exit {
+    writer::serve();
     Exit::Yes
 }
 
@@ -104,6 +110,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             doc.map(|doc| Reply::Change(Box::new(doc))).map_err(|error| error.to_string())
         }
         Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
+        Request::Aftermath => aftermath::read(config, &store).await.map(Reply::Aftermath),
         Request::RescueBrake => rescue::set_brake(config).await.map(|()| Reply::BrakeChanged),
         Request::EndThrottle => catch_up::end(config).await.map(|()| Reply::BrakeChanged),
     };

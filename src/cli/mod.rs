@@ -435,6 +435,9 @@ Exit codes:
     /// Write to the directories on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     ProbeDisks,
+    /// Sync the records in the directories on stdin; only kafka-node itself runs this command
+    #[command(hide = true)]
+    WriteBack,
     /// Show the watchdog, or switch it off or on
     ///
     /// The watchdog fences and restarts services that run but do not respond. While it is off, kafka-node only logs
@@ -501,7 +504,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
     common::forward_log_events();
     // These belong to a supervisor, whose environment is that of its start.
     let keeps_environment = match command {
-        Command::Run | Command::Child | Command::ProbeDisks | Command::Sweep { now: false } => true,
+        Command::Run | Command::Child | Command::ProbeDisks | Command::WriteBack | Command::Sweep { now: false } => {
+            true
+        }
         Command::UpgradeWork | Command::Share { .. } | Command::ElectLeaders => true,
         Command::Try(_) | Command::TryNode { .. } => true,
         // systemd sets this variable for ExecReload=.
@@ -564,6 +569,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         }
         Command::Child => child::child(),
         Command::ProbeDisks => child::probe_disks(),
+        Command::WriteBack => child::write_back(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => match former::for_stop(&line.source.resolve(), &line.source.tag()) {
             Ok(config) => stop::sweep(&config, now),

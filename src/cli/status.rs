@@ -150,6 +150,10 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
         let left = shortages::time_left(report.figures.space.iter().filter(|it| it.paths.contains(&path)));
         let _ = writeln!(text, "{path}: {free} free of {size}{left}");
     }
+    if let Some(figures) = report.figures.write_back.as_ref().filter(|it| it.state != "on") {
+        let unwritten = Span(Duration::from_millis(figures.unwritten_millis));
+        let _ = writeln!(text, "at risk in a power cut: {unwritten:.1} of records; {}", figures.reason);
+    }
     if let Some(ChangeSeen { stages, done, status, moves, .. }) = &report.figures.change {
         let moves: String = moves.iter().map(|moves| format!("; {moves}")).collect();
         let _ = writeln!(text, "apply, {done} of {stages} steps done; {status}{moves}");

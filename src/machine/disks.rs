@@ -1,8 +1,7 @@
 //! Finds out whether the disk of a directory completes writes: a small synced write, which may block for ever.
 //! `runtime::probes` calls it for the data directories of the running JVMs, and `resources` reads the times.
 //!
-//! A child process writes ([`serve`]), because a process can neither exit nor `exec` while one of its threads waits for
-//! a disk. It reads one directory a line from stdin, and exits at the end of that.
+//! A child process writes ([`serve`]). It reads one directory a line from stdin, and exits at the end of that.
 //!
 //! A disk that is merely slow must not count as stalled, and on a busy one a sync can take many seconds. So the wait
 //! counts only from the last write that the block device has completed, for any process. ZFS, btrfs and NFS have no such
@@ -15,21 +14,17 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::fs;
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::Shutdown;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Child;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use nix::fcntl::OFlag;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
@@ -37,14 +32,18 @@ use crate::model::{DeviceActivity, DeviceRequests, ProbeTimes, ProcessState};
 use crate::supervisor::policy::{DISK_AGAIN, PROGRESS_BYTES};
 
 use super::background::{Worker, spawn};
+use super::clock::unix_millis;
 use super::deadline::Deadline;
+use super::disk_child::{self, Polled, send};
 use super::process_counters::{self, ProcessCounters};
 use super::processes::set_own_name;
+use super::time_file::TimeFile;
 
-/// Kafka and ZooKeeper ignore files that they do not know. This one is overwritten in place: a new file would make ext4
-/// commit its journal, and with it the broker's unwritten data.
 pub const PROBE_FILE: &str = ".kafka-node-probe";
-const CONTENT: &str = "kafka-node overwrites this file to notice a stalled disk. It is safe to delete.\n";
+pub(crate) const PROBE: TimeFile = TimeFile {
+    name: PROBE_FILE,
+    head: "kafka-node overwrites this file to notice a stalled disk. It is safe to delete.\n",
+};
 
 /// A disk that struggles gets no further write for this multiple of the time that the last one took, as long as it
 /// completes those of others. So the probes take no noticeable share from the JVM.
@@ -320,25 +319,7 @@ fn quiet_since(last: Option<(Instant, u64)>, signs: u64, noise: u64, now: Instan
 }
 
 fn start_child(connection: UnixStream) -> io::Result<Option<Child>> {
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("kafka-node-disk").arg(COMMAND).env_remove("NOTIFY_SOCKET").stderr(Stdio::null());
-    command.stdin(OwnedFd::from(connection.try_clone()?)).stdout(OwnedFd::from(connection)).spawn().map(Some)
-}
-
-/// Writes one line at once, so that the lines of two threads do not mix.
-fn send(to: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
-    to.write_all((serde_json::to_string(message)? + "\n").as_bytes())
-}
-
-/// One end of the connection. A thread that waits in `read` of a Unix socket also wakes up whenever the other end reads.
-struct Polled<F>(F);
-
-impl<F: AsFd> Read for Polled<F> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // After an error, `read` waits.
-        let _ = poll(&mut [PollFd::new(self.0.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE);
-        Ok(nix::unistd::read(&self.0, buffer)?)
-    }
+    disk_child::start("kafka-node-disk", COMMAND, connection).map(Some)
 }
 
 /// The main function of the child.
@@ -393,28 +374,12 @@ fn timed(work: impl FnOnce()) -> Duration {
 
 /// Writes and syncs the file in `directory`.
 fn write(directory: &Path) -> io::Result<()> {
-    // A link or a named pipe of this name is an error, not a place to write to or to wait at.
-    let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(false).mode(0o640).custom_flags(flags.bits());
-    let mut file = options.open(directory.join(PROBE_FILE))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    file.write_all(probe_text(u64::try_from(now.as_millis()).unwrap_or_default()).as_bytes())?;
-    file.sync_data()
+    PROBE.write(directory, unix_millis().unsigned_abs())
 }
 
-/// The content of the file. It always has the same length, so that a write changes no metadata of the file system.
-pub(crate) fn probe_text(stamp: u64) -> String {
-    format!("{CONTENT}{stamp:020}\n")
-}
-
-/// When the file in `directory` was last written, in milliseconds since 1970. Unlike the time of the file, that survives
-/// a copy. Blocks.
+/// When the file in `directory` was last written, in milliseconds since 1970. Blocks.
 pub(crate) fn stamp_of(directory: &Path) -> Option<u64> {
-    let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-    let file = OpenOptions::new().read(true).custom_flags(flags.bits()).open(directory.join(PROBE_FILE)).ok()?;
-    let text = io::read_to_string(file.take(probe_text(0).len() as u64)).ok()?;
-    text.strip_prefix(CONTENT)?.strip_suffix('\n')?.parse().ok()
+    PROBE.read(directory)
 }
 
 /// How many writes a block device has completed; `None` for NFS, ZFS and others that have no single device.
@@ -505,7 +470,7 @@ mod tests {
         let used = BTreeMap::from([(dir.path().to_owned(), 42), (dir.path().join("missing"), 42)]);
         assert_eq!(disks.probe_on(WORKING, &used, AMPLE), []);
         let stamp = stamp_of(dir.path()).expect("a time");
-        assert_eq!(fs::read_to_string(dir.path().join(PROBE_FILE)).unwrap(), probe_text(stamp));
+        assert_eq!(fs::read_to_string(dir.path().join(PROBE_FILE)).unwrap(), PROBE.text(stamp));
         assert_eq!(disks.finish(SHORT), Ok(()));
     }
 

@@ -10,8 +10,9 @@ pub(crate) mod cgroup;
 pub(crate) mod chosen_logins;
 pub(crate) mod chosen_members;
 pub mod chosen_security;
-pub(crate) mod clock;
+pub mod clock;
 pub(crate) mod deadline;
+pub(crate) mod disk_child;
 pub(crate) mod disk_trial;
 pub(crate) mod disks;
 pub mod host;
@@ -34,6 +35,7 @@ pub(crate) mod reboot_needed;
 pub(crate) mod root_only;
 pub(crate) mod scratch;
 pub mod sockets;
+pub(crate) mod time_file;
 pub(crate) mod unit_environment;
 pub(crate) mod window;
 

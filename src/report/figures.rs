@@ -21,6 +21,7 @@ use crate::jvm::hsperf;
 use crate::machine::background::spawn_blocking;
 use crate::machine::process_counters::Stat;
 use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, UpgradeSeen};
+use crate::write_back::risk::WriteBackFigures;
 
 /// How long an answer waits for the measurement.
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);
@@ -67,6 +68,9 @@ pub struct Figures {
     /// How busy and how slow the node is; absent before the first sample.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceUse>,
+    /// What a power cut would lose now; absent while no broker runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_back: Option<WriteBackFigures>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

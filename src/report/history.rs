@@ -367,6 +367,9 @@ pub struct Entry {
     pub partitions: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition_count: Option<usize>,
+    /// Only for a power cut: records that were acknowledged after this time may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_since: Option<String>,
 }
 
 /// The history's entry for `notice`; `None` if only the journal keeps the notice. Only this function decides that, and

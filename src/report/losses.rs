@@ -37,6 +37,9 @@ pub struct LossReport {
     pub partitions: Vec<String>,
     /// All partitions. One that lost records twice counts twice, unless it was named both times.
     pub partition_count: usize,
+    /// Only for a power cut: records that were acknowledged between this time and the last cut may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_since: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -48,15 +51,21 @@ impl RecentLosses {
         let mut recent = RecentLosses::default();
         for entry in entries {
             let kind = LossKind::ALL.into_iter().find(|kind| entry.cause.as_deref() == Some(kind.code()));
-            if let (Some(kind), Some(count)) = (kind, entry.partition_count) {
-                recent.join(&entry.at, kind, entry.partitions.clone(), count);
+            if let Some(kind) = kind.filter(|_| entry.partition_count.is_some()) {
+                recent.join(kind, entry);
             }
         }
         recent
     }
 
     /// Adds a loss, and returns its entry for the history and its text for the journal; `None` if it is known already.
-    pub(crate) fn add(&mut self, at: &str, kind: LossKind, lost: &BTreeSet<PartitionId>) -> Option<(Entry, String)> {
+    pub(crate) fn add(
+        &mut self,
+        at: &str,
+        kind: LossKind,
+        lost: &BTreeSet<PartitionId>,
+        missing_since: Option<String>,
+    ) -> Option<(Entry, String)> {
         let names = |most| Vec::from_iter(lost.iter().take(most).map(|(topic, index)| format!("{topic}-{index}")));
         let (named, count) = (names(NAMED), lost.len());
         let is_same = |known: &LossReport| {
@@ -64,7 +73,7 @@ impl RecentLosses {
                 && known.partitions.starts_with(&named)
                 && known.partition_count == count
         };
-        if kind != LossKind::Truncated && self.0.get(&kind).is_some_and(is_same) {
+        if matches!(kind, LossKind::OnlyReplica | LossKind::Overridden) && self.0.get(&kind).is_some_and(is_same) {
             return None;
         }
         let entry = Entry {
@@ -72,10 +81,11 @@ impl RecentLosses {
             cause: Some(kind.code().to_owned()),
             partitions: named.clone(),
             partition_count: Some(count),
-            ..Entry::new(at, LOSS, &sentence(kind, &named, count))
+            missing_since: missing_since.clone(),
+            ..Entry::new(at, LOSS, &sentence(kind, &missing_since, &named, count))
         };
-        self.join(at, kind, named, count);
-        let text = sentence(kind, &names(NAMED_IN_JOURNAL), count);
+        self.join(kind, &entry);
+        let text = sentence(kind, &missing_since, &names(NAMED_IN_JOURNAL), count);
         Some((entry, format!("{}: {text}; help: {}", kind.code(), kind.remedy())))
     }
 
@@ -85,7 +95,10 @@ impl RecentLosses {
     }
 
     /// The new partitions come first, so that each new loss raises an alert.
-    fn join(&mut self, at: &str, kind: LossKind, mut partitions: Vec<String>, mut partition_count: usize) {
+    fn join(&mut self, kind: LossKind, entry: &Entry) {
+        let (at, mut missing_since) = (entry.at.as_str(), entry.missing_since.clone());
+        let (mut partitions, mut partition_count) =
+            (entry.partitions.clone(), entry.partition_count.unwrap_or_default());
         let mut since = at.to_owned();
         if let Some(mut earlier) = self.0.remove(&kind).filter(|earlier| is_within(SHOWN_FOR, &earlier.last, at)) {
             let unnamed = earlier.partition_count.saturating_sub(earlier.partitions.len());
@@ -93,21 +106,23 @@ impl RecentLosses {
             partition_count = partition_count.saturating_add(unnamed).saturating_add(earlier.partitions.len());
             partitions.extend(earlier.partitions);
             since = earlier.since;
+            missing_since = missing_since.min(earlier.missing_since);
         }
         partitions.truncate(NAMED);
-        let (code, text) = (kind.code().to_owned(), sentence(kind, &partitions, partition_count));
+        let (code, text) = (kind.code().to_owned(), sentence(kind, &missing_since, &partitions, partition_count));
         let (remedy, last) = (format!("{}; {SHOWN_TEXT}", kind.remedy()), at.to_owned());
-        self.0.insert(kind, LossReport { code, text, remedy, since, last, partitions, partition_count });
+        self.0.insert(kind, LossReport { code, text, remedy, since, last, partitions, partition_count, missing_since });
     }
 }
 
-fn sentence(kind: LossKind, named: &[String], count: usize) -> String {
+fn sentence(kind: LossKind, missing_since: &Option<String>, named: &[String], count: usize) -> String {
     let more = match count.saturating_sub(named.len()) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
     let noun = if count == 1 { "partition" } else { "partitions" };
-    format!("{}; {noun} {}{more}", kind.cause(), named.join(", "))
+    let time = missing_since.as_ref().map(|time| format!(", so records acknowledged after {time} may be missing"));
+    format!("{}{}; {noun} {}{more}", kind.cause(), time.unwrap_or_default(), named.join(", "))
 }
 
 /// In either order, because the clock may have been set back.
@@ -130,13 +145,14 @@ mod tests {
     #[test]
     fn of_ten_thousand_partitions_the_first_are_named_and_the_others_counted() {
         let mut recent = RecentLosses::default();
-        let (entry, journal) = recent.add(NOON, LossKind::Truncated, &partitions("t", 10_000)).expect("a loss");
+        let (entry, journal) = recent.add(NOON, LossKind::Truncated, &partitions("t", 10_000), None).expect("a loss");
         assert!(entry.text.ends_with("t-18, t-19 and 9980 more") && entry.line().len() < 1000, "{entry:?}");
         assert!(journal.starts_with("records-truncated: ") && journal.contains("t-999 and 9000 more; help: "));
         recent.add(
             LATER,
             LossKind::Truncated,
             &[partitions("t", 1), partitions("a", 1)].into_iter().flatten().collect(),
+            None,
         );
         let shown = recent.shown(LATER).remove(0);
         assert_eq!((shown.partition_count, shown.partitions.len()), (10_001, NAMED));
@@ -147,20 +163,31 @@ mod tests {
     #[test]
     fn the_next_supervisor_shows_the_same_until_a_day_has_passed() {
         let mut recent = RecentLosses::default();
-        let lines = LossKind::ALL.map(|kind| recent.add(NOON, kind, &partitions("t", 30)).expect("a loss").0.line());
+        let since = |kind| (kind == LossKind::Unwritten).then(|| NOON.to_owned());
+        let lines = LossKind::ALL
+            .map(|kind| recent.add(NOON, kind, &partitions("t", 30), since(kind)).expect("a loss").0.line());
         let mut next =
             RecentLosses::of_history(&lines.map(|line| Entry::from_line(line.as_bytes()).expect("an entry")));
         assert_eq!(next.shown(LATER), recent.shown(LATER));
         let times = ["2026-01-02T11:59:59Z", "2026-01-02T12:00:00Z", "2026-01-01T11:00:00Z", "2025-01-01T12:00:00Z"];
-        assert_eq!(times.map(|now| next.shown(now).len()), [3, 0, 3, 0]);
-        next.add(times[1], LossKind::Truncated, &partitions("u", 1));
+        assert_eq!(times.map(|now| next.shown(now).len()), [4, 0, 4, 0]);
+        next.add(times[1], LossKind::Truncated, &partitions("u", 1), None);
         assert!(next.shown(times[1])[0].text.ends_with("did not have them; partition u-0"));
+    }
+
+    #[test]
+    fn a_second_power_cut_does_not_hide_the_first() {
+        let mut recent = RecentLosses::default();
+        for at in [NOON, LATER] {
+            let (entry, _) = recent.add(at, LossKind::Unwritten, &partitions("t", 1), Some(at.into())).expect("a loss");
+            assert!(entry.text.contains(at) && recent.shown(at)[0].text.contains(NOON));
+        }
     }
 
     #[test]
     fn a_start_that_is_repeated_is_one_loss_but_each_truncation_is_another() {
         let mut recent = RecentLosses::default();
-        let mut is_new = |at, kind, count| recent.add(at, kind, &partitions("t", count)).is_some();
+        let mut is_new = |at, kind, count| recent.add(at, kind, &partitions("t", count), None).is_some();
         assert!(is_new(NOON, LossKind::OnlyReplica, 2) && !is_new(NOON, LossKind::OnlyReplica, 2));
         assert!(is_new(NOON, LossKind::OnlyReplica, 3) && is_new(LATER, LossKind::OnlyReplica, 3));
         assert!(is_new(NOON, LossKind::Truncated, 2) && is_new(NOON, LossKind::Truncated, 2));

@@ -47,7 +47,7 @@ pub const RESPONSE_TIMES: (&str, &str) =
     ("kafka_node_answer_seconds", "Response time of each service to the health checks of kafka-node");
 
 /// All other metrics, in the order of the text.
-pub static METRICS: [Metric; 68] = [
+pub static METRICS: [Metric; 69] = [
     gauge(
         "kafka_node_info",
         "Always 1; labels: node, kafka-node's version, the configuration's fingerprint",
@@ -292,6 +292,11 @@ pub static METRICS: [Metric; 68] = [
         "kafka_node_broker_disk_wait_percent",
         "Share of the time in which a request handler or replica fetcher waits for a disk; absent unless a disk is slow",
         |report| resources(report, |it| it.disk_wait_percent.map(f64::from)),
+    ),
+    gauge(
+        "kafka_node_unwritten_seconds",
+        "Age of the oldest record that may not be on this broker's disks yet, which a power cut of all nodes would lose",
+        |report| report.figures.write_back.iter().flat_map(|it| unlabelled(it.unwritten_millis as f64 / 1e3)).collect(),
     ),
     gauge(
         "kafka_node_shortage",

@@ -2,7 +2,7 @@
 //! the cluster. `probes` runs it on a thread.
 //!
 //! Effects: through `checks::start_facts`, `start_guard::guard` and `cluster::watch`, reads the machine and asks the cluster.
-//! Through `space::rescue`, sets the brake.
+//! Through `space::rescue`, sets the brake. Through `write_back::last_run`, notes a power cut.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use crate::space::rescue::RescueGuard;
 use crate::start_guard::guard::{Permit, StartGuard, Verdict};
 use crate::start_guard::survey::Site;
 use crate::supervisor::Event;
+use crate::write_back::last_run;
 
 use super::child::{ask_in_child, brake_in_child, inquire_in_child};
 
@@ -129,6 +130,7 @@ impl Preflight {
         match verdict {
             Verdict::Go(permit) => {
                 guards.broker.prepare(config, site, permit, journal);
+                last_run::note_start(&config.paths.state_dir, &site.directories.usable);
                 PreflightOutcome::Passed
             }
             Verdict::AfterQuorum => PreflightOutcome::AfterQuorum,

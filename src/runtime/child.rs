@@ -32,6 +32,8 @@ use crate::recover::min_insync;
 use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
 use crate::workflow::worker::Outcome;
+use crate::write_back::aftermath;
+use crate::write_back::cut::Aftermath;
 
 use super::shared_documents::{SharedReply, SharedRequest, TOPIC_LIMIT};
 
@@ -84,6 +86,8 @@ pub enum Request {
     RescueBrake,
     /// Remove the throttle of a rescue, if there is one.
     EndThrottle,
+    /// Read what the other replicas did during a power cut of this node.
+    Aftermath,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +115,7 @@ pub enum Reply {
     Change(Box<ApplyDoc>),
     Broker(Answer),
     Recovery(Report),
+    Aftermath(Aftermath),
     Failed(String),
 }
 
@@ -146,6 +151,7 @@ impl Request {
             Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
             Request::EndThrottle => catch_up::LIMIT,
             Request::RescueBrake => rescue::BRAKE_LIMIT,
+            Request::Aftermath => aftermath::LIMIT,
         }
     }
 }
@@ -264,6 +270,13 @@ impl Child {
     pub(super) fn end_throttle(&self) -> Result<(), String> {
         match self.ask(Request::EndThrottle) {
             Reply::BrakeChanged => Ok(()),
+            other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn read_aftermath(&self) -> Result<Aftermath, String> {
+        match self.ask(Request::Aftermath) {
+            Reply::Aftermath(aftermath) => Ok(aftermath),
             other => Err(other.failure()),
         }
     }

@@ -20,6 +20,7 @@ mod node;
 mod notices;
 mod old_port;
 mod orphans;
+mod power_cut;
 mod probes;
 mod questions;
 mod reporter;
@@ -35,6 +36,7 @@ pub mod systemd;
 mod turns;
 mod voters;
 mod watchdog;
+mod write_back;
 
 pub(crate) use begin::{exec_successor, run};
 pub use node::{Before, NodeEnd, SuccessorCheck};

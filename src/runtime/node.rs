@@ -29,8 +29,8 @@ use crate::machine::reboot::{self, wall};
 use crate::membership::had_replicas;
 use crate::membership::voters::replace;
 use crate::model::{
-    DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, SharedOutcome,
-    Shortage, Span, StopCause, UpgradeSeen,
+    DownKind, Moment, NodeFacts, Notice, Priority, Progress, Rng, Role, RollVerb, RunId, SafetyOutcome, ServiceState,
+    SharedOutcome, Shortage, Span, StopCause, UpgradeSeen,
 };
 use crate::plan::{self, Plan};
 use crate::report::ask::ControlRequest;
@@ -38,6 +38,7 @@ use crate::report::figures::{Measure, PeerFigures};
 use crate::report::status::StatusReport;
 use crate::start_guard::guard::is_alarm;
 use crate::supervisor::{Action, Event, NodeView, Probe, Supervisor};
+use crate::write_back::mode::Mode;
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::applied::AppliedFile;
@@ -47,6 +48,7 @@ use super::facts::{Facts, own_directories};
 use super::former::FormerSettings;
 use super::min_insync::LoweredMinimums;
 use super::old_port::OldPortWatch;
+use super::power_cut::PowerCutWatch;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::resources::ResourceWatch;
@@ -57,6 +59,7 @@ use super::signal::SignalRequest;
 use super::space::SpaceWatch;
 use super::voters::VoterFaults;
 use super::watchdog::WatchdogState;
+use super::write_back::WriteBackWatch;
 
 /// Maximum number of queued events of the JVMs. If the queue is full, the task of the JVM waits, not the loop.
 const EVENT_QUEUE: usize = 64;
@@ -118,6 +121,8 @@ pub(super) struct Node {
     minimums: LoweredMinimums,
     space: SpaceWatch,
     resources: ResourceWatch,
+    write_back: WriteBackWatch,
+    power_cut: PowerCutWatch,
     reminders: Reminders,
     old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
@@ -219,6 +224,8 @@ impl Node {
         Ok(Node {
             space: SpaceWatch::new(Arc::clone(&plan), reporter.child.clone(), reporter.clock),
             resources: ResourceWatch::new(Arc::clone(&plan), reporter.clock, probes.disks.clone()),
+            write_back: WriteBackWatch::new(reporter.clock),
+            power_cut: PowerCutWatch::default(),
             reminders: Reminders::default(),
             old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             supervisor,
@@ -272,6 +279,7 @@ impl Node {
                 self.perform(action);
             }
             if std::mem::take(&mut status_outdated) {
+                self.follow_write_back();
                 self.show();
             }
             let wakeup = self.next().await;
@@ -318,7 +326,7 @@ impl Node {
                         &self.reporter.child,
                         self.watchdog.is_off(),
                     );
-                    self.reporter.announce_losses();
+                    self.announce_losses();
                     self.reporter.update_troubles(self.children.troubles());
                     status_outdated = true;
                 }
@@ -363,6 +371,7 @@ impl Node {
         report.figures.gate = self.safety.last();
         self.space.add_to_report(&mut report);
         report.figures.resources = self.resources.current();
+        report.figures.write_back = self.write_back.figures();
         report.shortages = self.shortages();
         report = report.with_slowdown_as_cause();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
@@ -393,12 +402,39 @@ impl Node {
         if let Some(usage) = self.resources.current() {
             self.reporter.hour.add(&usage);
         }
+        let broker = view.services.iter().find(|it| it.role == Role::Kafka && it.state == ServiceState::Ready);
+        if let Some(pid) = broker.and_then(|it| it.pid) {
+            let config = &self.probes.plan().config;
+            let at_risk = if Mode::of_broker(config) == Mode::Always { &[][..] } else { &config.kafka.log_dirs };
+            self.power_cut.refresh(pid, &config.paths.state_dir, at_risk, &self.reporter.child);
+        }
     }
 
     fn follow_space(&mut self) {
         self.log_shortages();
         if self.space.take_new_room() {
             self.supervisor.room_was_made(self.reporter.clock.now());
+        }
+    }
+
+    fn follow_write_back(&mut self) {
+        let running = self.probes.plan();
+        let has_broker = self.children.pid(Role::Kafka).is_some() && !self.runs_only_voter;
+        let has_slow_disk = self.resources.shortages().iter().any(|it| it.code == Shortage::DISK_SLOW);
+        self.write_back.follow(
+            has_broker.then_some(&running.config),
+            &self.probes.directories.offline(),
+            has_slow_disk,
+        );
+        if let Some((severity, text)) = self.write_back.take_news() {
+            self.reporter.log(severity, None, text);
+        }
+    }
+
+    fn announce_losses(&mut self) {
+        self.reporter.announce_losses();
+        if let Some(missing) = self.power_cut.take_missing() {
+            self.reporter.announce_unwritten(&missing);
         }
     }
 
@@ -409,7 +445,7 @@ impl Node {
     }
 
     fn shortages(&self) -> Vec<Shortage> {
-        [self.space.shortages(), self.resources.shortages()].concat()
+        [self.space.shortages(), self.resources.shortages(), self.write_back.shortages()].concat()
     }
 
     fn refresh_facts(&mut self) {
@@ -464,7 +500,8 @@ impl Node {
 
     /// Reports the last losses, and closes the ZooKeeper session.
     pub(super) async fn close(mut self) {
-        self.reporter.announce_losses();
+        self.announce_losses();
+        self.write_back.close();
         let old_port = async {
             if let Some(watch) = self.old_port {
                 watch.close().await;
@@ -575,6 +612,7 @@ impl Node {
                         taken_out: self.supervisor.taken_out_for().map(str::to_owned),
                         resources: self.resources.current(),
                         sent_at: Some(unix_millis()),
+                        gap: self.power_cut.gap(),
                         ..facts
                     };
                     self.space.add_to_facts(&mut facts);

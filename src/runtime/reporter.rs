@@ -5,11 +5,11 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
@@ -17,10 +17,10 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::jvm::RunStore;
 use crate::logs::entries::Journal;
 use crate::logs::{COORDINATOR_FAILED, Entry, Losses, ReportedTrouble, Step, Troubles};
-use crate::machine::clock::{Clock, rfc3339_millis};
+use crate::machine::clock::{Clock, rfc3339, rfc3339_millis};
 use crate::machine::node_lock::StartError;
 use crate::machine::proc::NODE_TAG;
-use crate::model::{EventId, Notice, Priority, Role, RunId};
+use crate::model::{EventId, LossKind, Notice, PartitionId, Priority, Role, RunId};
 use crate::plan::Plan;
 use crate::report::ask::{Control, ControlRequest};
 use crate::report::figures::{LogFigures, Tally, TroubleFigures};
@@ -30,6 +30,7 @@ use crate::report::http;
 use crate::report::losses::RecentLosses;
 use crate::report::status::{EventReport, NodeReport, StatusReport, TroubleReport, Waits};
 use crate::supervisor::NodeView;
+use crate::write_back::cut::Missing;
 
 use super::child::Child;
 use super::signal::Signals;
@@ -156,13 +157,22 @@ impl Reporter {
     /// Logs the losses since the last call, and stores them for `status` and the history.
     pub fn announce_losses(&mut self) {
         for (kind, partitions) in self.losses.take() {
-            let at = rfc3339_millis(SystemTime::now());
-            let Some((entry, text)) = self.recent_losses.add(&at, kind, &partitions) else { continue };
-            self.journal.send(Entry { event: Some(EventId::LOSS), ..Entry::own(Priority::Error, text) });
-            let event = EventReport::new(at, Priority::Error, Some(Role::Kafka), entry.text.clone());
-            self.remember(EventReport { code: entry.cause.clone(), ..event });
-            self.add_to_history(entry);
+            self.announce_loss(kind, &partitions, None);
         }
+    }
+
+    pub fn announce_unwritten(&mut self, missing: &Missing) {
+        let since = rfc3339(UNIX_EPOCH + Duration::from_millis(missing.since));
+        self.announce_loss(LossKind::Unwritten, &missing.partitions, Some(since));
+    }
+
+    fn announce_loss(&mut self, kind: LossKind, partitions: &BTreeSet<PartitionId>, missing_since: Option<String>) {
+        let at = rfc3339_millis(SystemTime::now());
+        let Some((entry, text)) = self.recent_losses.add(&at, kind, partitions, missing_since) else { return };
+        self.journal.send(Entry { event: Some(EventId::LOSS), ..Entry::own(Priority::Error, text) });
+        let event = EventReport::new(at, Priority::Error, Some(Role::Kafka), entry.text.clone());
+        self.remember(EventReport { code: entry.cause.clone(), ..event });
+        self.add_to_history(entry);
     }
 
     /// Logs a message of the runtime itself and stores it for `status`.

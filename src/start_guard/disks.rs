@@ -25,7 +25,7 @@ use super::{segments, stamps};
 pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// The same with other offsets, every minute and when a partition is deleted.
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-const CLEAN_STOP: &str = ".kafka_cleanshutdown";
+pub(crate) const CLEAN_STOP: &str = ".kafka_cleanshutdown";
 
 type Offsets = BTreeMap<PartitionId, i64>;
 

@@ -93,13 +93,13 @@ fn overwrite(file: &Path, stamps: &Stamps) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::disks::{PROBE_FILE, probe_text};
+    use crate::machine::disks::{PROBE, PROBE_FILE};
 
     #[test]
     fn only_a_time_before_one_that_was_synced_shows_an_older_disk() {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().to_owned();
-        let probe = |stamp| fs::write(directory.join(PROBE_FILE), probe_text(stamp)).expect("written");
+        let probe = |stamp| fs::write(directory.join(PROBE_FILE), PROBE.text(stamp)).expect("written");
         let mut known = Known::default();
         for stamp in [100, 200, 300, 300] {
             probe(stamp);

@@ -14,6 +14,7 @@ mod pending;
 mod settings;
 mod stops;
 mod watchdog;
+mod write_back;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -75,7 +75,7 @@ pub use trial::{TRIAL_DROP_IN, TrialCluster};
 pub use valid::{
     CONTROLLERS, Config, ConfigWarning, ControllerConfig, DisksConfig, Gate, Heap, HttpConfig, JavaHome, JournalChoice,
     JvmOption, KafkaClient, KafkaConfig, LogConfig, Node, Paths, Property, QuorumKind, RebootConfig, ReserveSize,
-    SetupConfig, StopConfig, WarningKind, WatchdogConfig, ZooKeeperConfig, pairs,
+    SetupConfig, StopConfig, WarningKind, WatchdogConfig, WriteBack, ZooKeeperConfig, pairs,
 };
 
 use file::{File, Files};

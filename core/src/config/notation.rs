@@ -12,7 +12,7 @@ use crate::model::{GIB, MIB, Role, Span, parse_size, systemd_span};
 
 use super::controller_listeners::ControllerListener;
 use super::endpoints::Ensemble;
-use super::valid::{Heap, JvmOption, Property, ReserveSize};
+use super::valid::{Heap, JvmOption, Property, ReserveSize, WriteBack};
 
 /// The smallest heap that is accepted, in bytes: with less, neither service completes its start.
 const SMALLEST_HEAP: u64 = 32 * MIB;
@@ -230,17 +230,31 @@ pub(super) fn reserve<'de, D: Deserializer<'de>>(from: D) -> Result<ReserveSize,
     })
 }
 
+pub(super) fn write_back<'de, D: Deserializer<'de>>(from: D) -> Result<WriteBack, D::Error> {
+    let expected = "\"off\", \"always\", or a duration between 100 ms and 30 s, such as \"1s\"";
+    let periods = Duration::from_millis(100)..=Duration::from_secs(30);
+    read(from, expected, |value| match value.as_str()? {
+        "off" => Some(WriteBack::Off),
+        "always" => Some(WriteBack::Always),
+        text => with_unit(text).filter(|period| periods.contains(period)).map(WriteBack::Every),
+    })
+}
+
+/// Without a unit it would be unclear whether seconds or Kafka's milliseconds are meant.
+fn with_unit(text: &str) -> Option<Duration> {
+    if text.ends_with(char::is_alphabetic) { systemd_span(text) } else { None }
+}
+
 /// A duration between `LEAST` and `MOST` milliseconds.
 pub(super) fn span<'de, const LEAST: u64, const MOST: u64, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Duration, D::Error> {
     let (least, most) = (Span(Duration::from_millis(LEAST)), Span(Duration::from_millis(MOST)));
-    let parse = |text: &str| systemd_span(text).filter(|span| (least.0..=most.0).contains(span));
+    let parse = |text: &str| with_unit(text).filter(|span| (least.0..=most.0).contains(span));
     let examples = ["500ms", "2s", "5m", "1h"].into_iter().filter(|text| parse(text).is_some());
     let examples = examples.take(2).collect::<Vec<_>>().join("\" or \"");
     read(from, &format!("a duration between {least:.1} and {most:.1}, such as \"{examples}\""), |value| {
-        // Without a unit it would be unclear whether seconds or Kafka's milliseconds are meant.
-        parse(value.as_str().filter(|text| text.ends_with(char::is_alphabetic))?)
+        parse(value.as_str()?)
     })
 }
 

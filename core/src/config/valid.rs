@@ -418,6 +418,16 @@ pub struct DisksConfig {
     pub brake: bool,
     #[serde(deserialize_with = "notation::reserve")]
     pub reserve: ReserveSize,
+    #[serde(deserialize_with = "notation::write_back")]
+    pub write_back: WriteBack,
+}
+
+/// `[disks] write_back`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteBack {
+    Off,
+    Every(Duration),
+    Always,
 }
 
 /// `[disks] reserve`.

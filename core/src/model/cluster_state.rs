@@ -107,6 +107,19 @@ pub struct NodeFacts {
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_at: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<Gap>,
+}
+
+/// The last time in which a broker did not serve, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// Its last sign of life.
+    pub from: u64,
+    /// `None` until it is ready again.
+    pub until: Option<u64>,
+    /// Only after a power cut: its disks may lack the records from this time on.
+    pub unwritten_since: Option<u64>,
 }
 
 /// After this many milliseconds by the node's clock, facts that are otherwise the same are written to ZooKeeper again.

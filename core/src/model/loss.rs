@@ -9,16 +9,20 @@ pub enum LossKind {
     OnlyReplica,
     /// The broker starts without the records of a partition, because the operator has overridden the guard.
     Overridden,
+    /// A power cut has taken the page cache of all in-sync replicas.
+    Unwritten,
 }
 
 impl LossKind {
-    pub const ALL: [LossKind; 3] = [LossKind::Truncated, LossKind::OnlyReplica, LossKind::Overridden];
+    pub const ALL: [LossKind; 4] =
+        [LossKind::Truncated, LossKind::OnlyReplica, LossKind::Overridden, LossKind::Unwritten];
 
     pub fn code(self) -> &'static str {
         match self {
             LossKind::Truncated => "records-truncated",
             LossKind::OnlyReplica => "records-lost",
             LossKind::Overridden => "records-abandoned",
+            LossKind::Unwritten => "records-unwritten",
         }
     }
 
@@ -31,6 +35,7 @@ impl LossKind {
                 "the broker started without its records, because an operator overrode the guard; other replicas \
                  truncate theirs if it becomes the leader"
             }
+            LossKind::Unwritten => "a power cut or a reset has hit all in-sync replicas",
         }
     }
 
@@ -46,6 +51,10 @@ impl LossKind {
             }
             LossKind::Overridden => {
                 "if a stopped broker has a replica, copy its directories of these partitions before it starts; check \
+                 the offsets of the consumer groups"
+            }
+            LossKind::Unwritten => {
+                "produce the records from that time until the cut again, which kafka-node history has for each cut; check \
                  the offsets of the consumer groups"
             }
         }

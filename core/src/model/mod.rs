@@ -59,7 +59,7 @@ pub use absence::{Condition, DiskTrial, Doubt, Need, OtherNode, OthersSeen, Retu
 pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{
-    ClusterStop, DiskFacts, DownKind, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,
+    ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,
     RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
 pub(crate) use denial::MOST_NAMED;

@@ -21,6 +21,7 @@ impl Shortage {
     pub const BRAKE_LEAKS: &str = "brake-leaks";
     /// The brake is needed, but is switched off or cannot be set.
     pub const BRAKE_UNUSED: &str = "brake-unused";
+    pub const WRITE_ERROR: &str = "write-error";
     pub const HEAP_FULL: &str = "heap-full";
     pub const DISK_SLOW: &str = "disk-slow";
     pub const CPU_STARVED: &str = "cpu-starved";

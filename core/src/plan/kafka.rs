@@ -5,7 +5,7 @@
 //! value of Kafka's stock file that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant
 //! for development.
 
-use crate::config::{ClusterKind, Config, Endpoint, Listener};
+use crate::config::{ClusterKind, Config, Endpoint, Listener, WriteBack};
 use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
@@ -88,6 +88,10 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
+    if config.disks.write_back == WriteBack::Always {
+        let why = "[disks] write_back: each replica syncs a record before that is acknowledged";
+        file.set_default("log.flush.interval.messages", "1", why);
+    }
     if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
         file.set_default(inter_broker::KEY, protocol, why);
     }

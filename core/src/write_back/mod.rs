@@ -1,0 +1,7 @@
+//! Brings the broker's records to their disk sooner than Linux would (ADR 39). `mode` says who does that, `pace` how
+//! much of the disk it may use, `risk` what a power cut would lose now, and `cut` what one has lost.
+
+pub mod cut;
+pub mod mode;
+pub mod pace;
+pub mod risk;

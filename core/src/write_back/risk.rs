@@ -1,0 +1,201 @@
+//! Tells from the progress in each log directory what a power cut would lose now, and why.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Moment, Shortage, Span};
+
+use super::mode::Mode;
+
+/// Records that wait this much longer than the period are late.
+const TOLERANCE: Duration = Duration::from_secs(3);
+/// So that a disk at its limit is reported once, and not with each round.
+const LATE_LASTS: Duration = Duration::from_secs(60);
+/// The syncs may be what has made the broker wait, so they do not return at once.
+const SLOW_DISK_LASTS: Duration = Duration::from_secs(5 * 60);
+
+/// What the writer reports about a log directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Progress {
+    /// All records are on the disk, until the next report.
+    Complete,
+    /// All records that are older than this are on the disk.
+    Behind(Duration),
+    Failed(String),
+    /// The disk has not stored records. Before Linux 4.13 only one process learns that, so Kafka may never do.
+    WriteError(String),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WriteBackFigures {
+    /// `on`, `gives-way`, `always`, `kafka` or `off`.
+    pub state: String,
+    /// Why the time at risk is what it is.
+    pub reason: String,
+    pub unwritten_millis: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct Risk {
+    directories: BTreeMap<String, Directory>,
+    slow_until: Moment,
+    late: Option<(String, Moment)>,
+    /// The first one in this run of the broker. A later sync succeeds without those records.
+    write_error: Option<String>,
+}
+
+#[derive(Debug)]
+struct Directory {
+    /// `None` if all is on the disk.
+    unwritten_since: Option<Moment>,
+    /// Before the first round, records from before `unwritten_since` are at risk too.
+    is_known: bool,
+    error: Option<String>,
+}
+
+impl Risk {
+    /// A new writer has these directories.
+    pub fn begin(&mut self, now: Moment, directories: &[String]) {
+        let unknown = || Directory { unwritten_since: Some(now), is_known: false, error: None };
+        self.directories = directories.iter().map(|path| (path.clone(), unknown())).collect();
+    }
+
+    pub fn note(&mut self, now: Moment, path: &str, progress: Progress) {
+        let Some(directory) = self.directories.get_mut(path) else { return };
+        let known = |unwritten_since| Directory { unwritten_since, is_known: true, error: None };
+        match progress {
+            Progress::Complete => *directory = known(None),
+            Progress::Behind(age) => *directory = known(Some(now - age)),
+            Progress::Failed(error) => directory.error = Some(error),
+            Progress::WriteError(error) => {
+                self.write_error.get_or_insert(format!("the disk of {path} has failed to store records of {error}"));
+            }
+        }
+    }
+
+    /// No broker runs.
+    pub fn forget_write_error(&mut self) {
+        self.write_error = None;
+    }
+
+    pub fn shortage(&self) -> Option<Shortage> {
+        let remedy = "Kafka may not have noticed: read the kernel's log, and run kafka-node verify --partition for the \
+                      partitions on that disk; replace it, or restart the node to end this warning";
+        self.write_error.as_ref().map(|text| Shortage::new(Shortage::WRITE_ERROR, text.clone(), remedy))
+    }
+
+    /// Whether kafka-node may sync. A sick disk gets no additional write, and its next error should reach Kafka.
+    pub fn admits_syncs(&mut self, now: Moment, has_slow_disk: bool) -> bool {
+        if has_slow_disk {
+            self.slow_until = now + SLOW_DISK_LASTS;
+        }
+        now >= self.slow_until && self.write_error.is_none()
+    }
+
+    /// `of_linux` is the time after which the kernel writes a file back.
+    pub fn figures(&mut self, now: Moment, mode: Mode, of_linux: Duration) -> WriteBackFigures {
+        let (state, reason, unwritten) = match mode {
+            Mode::Off => ("off", "[disks] write_back is off".to_owned(), None),
+            Mode::Always => ("always", "Kafka syncs each record".to_owned(), Some(Duration::ZERO)),
+            Mode::Kafka { key, limit } => ("kafka", format!("the property {key} overrides [disks] write_back"), limit),
+            Mode::Every(period) => match self.obstacle(now, period) {
+                Some(obstacle) => ("gives-way", obstacle, self.unwritten(now)),
+                None => ("on", format!("new records are synced every {:.1}", Span(period)), self.unwritten(now)),
+            },
+        };
+        let unwritten_millis = unwritten.map_or(of_linux, |time| time.min(of_linux)).as_millis() as u64;
+        WriteBackFigures { state: state.to_owned(), reason, unwritten_millis }
+    }
+
+    /// `None` if that is unknown.
+    fn unwritten(&self, now: Moment) -> Option<Duration> {
+        if self.write_error.is_some() || self.directories.values().any(|it| !it.is_known || it.error.is_some()) {
+            return None;
+        }
+        self.directories.values().map(|it| it.unwritten(now)).max()
+    }
+
+    /// Why the records are not synced in each `period`.
+    pub fn obstacle(&mut self, now: Moment, period: Duration) -> Option<String> {
+        if self.write_error.is_some() {
+            return self.write_error.clone();
+        }
+        if now < self.slow_until {
+            return Some("a disk was slow in the last minutes, so it gets no additional syncs".to_owned());
+        }
+        for (path, directory) in &self.directories {
+            if let Some(error) = &directory.error {
+                return Some(format!("cannot sync the records in {path}: {error}"));
+            }
+            if directory.unwritten(now) > period + TOLERANCE {
+                self.late = Some((path.clone(), now + LATE_LASTS));
+            }
+        }
+        let (path, _) = self.late.as_ref().filter(|(_, until)| now < *until)?;
+        Some(format!("the disk of {path} is too busy to sync all new records every {:.1}", Span(period)))
+    }
+}
+
+impl Directory {
+    fn unwritten(&self, now: Moment) -> Duration {
+        self.unwritten_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at(seconds: u32) -> Moment {
+        Moment::from_origin(SECOND * seconds)
+    }
+
+    fn seen(risk: &mut Risk, seconds: u32) -> String {
+        let figures = risk.figures(at(seconds), Mode::Every(SECOND), SECOND * 35);
+        format!("{} {}", figures.state, figures.unwritten_millis)
+    }
+
+    #[test]
+    fn the_worst_directory_counts_and_a_silent_writer_is_late() {
+        let mut risk = Risk::default();
+        risk.begin(at(0), &["/a".into(), "/b".into()]);
+        risk.note(at(1), "/a", Progress::Complete);
+        assert_eq!(seen(&mut risk, 1), "on 35000");
+        risk.note(at(2), "/b", Progress::Behind(SECOND / 4));
+        assert_eq!(seen(&mut risk, 3), "on 1250");
+        assert_eq!(seen(&mut risk, 9), "gives-way 7250");
+        assert_eq!(seen(&mut risk, 100), "gives-way 35000");
+        risk.note(at(101), "/b", Progress::Complete);
+        assert_eq!(seen(&mut risk, 102), "gives-way 0");
+        assert_eq!(seen(&mut risk, 160), "on 0");
+        risk.note(at(161), "/a", Progress::Failed("input/output error".into()));
+        assert_eq!(seen(&mut risk, 161), "gives-way 35000");
+    }
+
+    #[test]
+    fn a_write_error_is_a_warning_that_no_later_sync_ends() {
+        let mut risk = Risk::default();
+        risk.begin(at(0), &["/a".into()]);
+        risk.note(at(1), "/a", Progress::WriteError("orders-0: input/output error".into()));
+        risk.note(at(2), "/a", Progress::Complete);
+        assert_eq!(seen(&mut risk, 999), "gives-way 35000");
+        assert!(!risk.admits_syncs(at(999), false) && risk.shortage().is_some_and(|it| it.text.contains("orders-0")));
+        risk.forget_write_error();
+        assert!(risk.admits_syncs(at(999), false) && risk.shortage().is_none());
+    }
+
+    #[test]
+    fn a_slow_disk_gets_no_sync_for_minutes() {
+        let mut risk = Risk::default();
+        assert!(risk.admits_syncs(at(0), false));
+        assert!(!risk.admits_syncs(at(1), true));
+        assert_eq!(seen(&mut risk, 2), "gives-way 35000");
+        assert!(!risk.admits_syncs(at(300), false));
+        assert!(risk.admits_syncs(at(301), false));
+    }
+}
