@@ -199,7 +199,7 @@ fn next(n: usize) -> usize {
 }
 
 #[track_caller]
-fn run(command: &mut Command) {
+pub fn run(command: &mut Command) {
     let output = command.output();
     assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{command:?} needs root: {output:?}");
 }
