@@ -1,7 +1,9 @@
 //! `cargo xtask bench`: prints measurements and the load of the machine. No benchmark fails because of a figure, since
 //! the result would be random on a busy machine.
 
+mod disk;
 mod faults;
+mod java_clients;
 mod load;
 pub mod roll;
 mod scale;

@@ -6,9 +6,7 @@
 //! mounts disappear with it, and several benchmarks can run at the same time.
 
 mod dead_disk;
-mod disk;
 mod full_disks;
-mod java_clients;
 mod machines;
 mod nodes;
 mod outages;

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::java_clients::JavaClients;
 use super::machines::NAMES;
 use super::trial::Trial;
 use crate::cluster::HEALTHY_LIMIT;
@@ -24,7 +23,7 @@ pub fn all_disks_fill(trial: &mut Trial<'_, '_>) -> Result<()> {
     (trial.is_final, trial.stops_nodes) = (true, true);
     trial.kill_producer();
     let brokers = (0..NAMES.len()).map(|n| trial.nodes.broker(n)).collect::<Result<Vec<_>>>()?;
-    let mut flood = JavaClients::spawn(trial, include_str!("Flood.java"), &["/dev/null"])?;
+    let mut flood = trial.java_clients(include_str!("Flood.java"), &["/dev/null"])?;
     flood.ask("start")?;
     let works = |figures: Value| figures["rounds"] != 0 && PRODUCERS.iter().all(|it| figures[it]["at_speed"] == true);
     let has_begun = trial.until(HEALTHY_LIMIT, |_| flood.figures().map(works))?;

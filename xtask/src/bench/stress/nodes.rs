@@ -11,9 +11,9 @@ use anyhow::{Context, Result};
 use nix::libc::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use nix::sys::signal::Signal;
 
-use super::disk::Disk;
 use super::machines::{self, BRIDGE, NAMES};
 use super::{Side, tls};
+use crate::bench::disk::Disk;
 use crate::bench::{RESTART, stock};
 use crate::cluster::{CLUSTER_ID, COMBINED, SYSTEMD_VARIABLES, Status};
 use crate::fetch::Fetched;

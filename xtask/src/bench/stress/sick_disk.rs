@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::java_clients::JavaClients;
 use super::trial::Trial;
+use crate::bench::java_clients::JavaClients;
 use crate::cluster::HEALTHY_LIMIT;
 use crate::task::seconds;
 
@@ -22,7 +22,7 @@ pub fn sick_disk(trial: &mut Trial<'_, '_>) -> Result<()> {
     trial.kill_producer();
     let [_, victim] = trial.victims();
     let broker = trial.nodes.broker(victim)?;
-    let mut clients = JavaClients::spawn(trial, include_str!("Latency.java"), &[])?;
+    let mut clients = trial.java_clients(include_str!("Latency.java"), &[])?;
     clients.ask("start synced")?;
     let has_begun = trial.until(HEALTHY_LIMIT, |_| Ok(time(&clients.figures()?, "punctual_ms")? >= 2 * PUNCTUAL))?;
     ensure!(has_begun, "the sends are late without a fault: {}", clients.figures()?);

@@ -11,6 +11,7 @@ use super::machines::{ADDRESSES, NAMES};
 use super::nodes::{Jvm, Layout, Nodes};
 use super::situations::Situation;
 use super::table::Row;
+use crate::bench::java_clients::JavaClients;
 use crate::bench::stock::FIRST_CONTROLLER;
 use crate::cluster::wire::quorum::Quorum;
 use crate::cluster::wire::{self, Metadata, requests};
@@ -197,6 +198,11 @@ impl Trial<'_, '_> {
     pub fn kill_producer(&mut self) {
         self.load.kill();
         self.producer_killed = true;
+    }
+
+    /// Runs a Java program as the situation's own clients.
+    pub fn java_clients(&self, program: &str, more: &[&str]) -> Result<JavaClients> {
+        JavaClients::spawn(self.servers, self.nodes.dir, &ADDRESSES, program, more)
     }
 
     /// Reads the topic with a consumer, and compares it with the acknowledged records.

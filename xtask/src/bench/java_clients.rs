@@ -1,14 +1,14 @@
-//! The own clients of a situation: a Java program that prints one line for each command.
+//! The own clients of a benchmark: a Java program that prints one line for each command.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::machines::ADDRESSES;
-use super::trial::Trial;
+use crate::fetch::Fetched;
 use crate::files;
 use crate::process;
 
@@ -20,12 +20,13 @@ pub struct JavaClients {
 
 impl JavaClients {
     /// Runs `program` with the client of the brokers' release. Its arguments are the brokers, and `more`.
-    pub fn spawn(trial: &Trial<'_, '_>, program: &str, more: &[&str]) -> Result<Self> {
-        let [source, log] = ["Clients.java", "clients.log"].map(|name| trial.nodes.dir.join(name));
+    pub fn spawn(servers: &Fetched, dir: &Path, brokers: &[Ipv4Addr], program: &str, more: &[&str]) -> Result<Self> {
+        let [source, log] = ["Clients.java", "clients.log"].map(|name| dir.join(name));
         files::write(&source, program)?;
-        let mut java = Command::new(trial.servers.java("java"));
-        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(trial.servers.kafka_home.join("libs/*"));
-        java.arg(source).arg(ADDRESSES.map(|address| format!("{address}:9092")).join(",")).args(more);
+        let mut java = Command::new(servers.java("java"));
+        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(servers.kafka_home.join("libs/*"));
+        let brokers = Vec::from_iter(brokers.iter().map(|address| format!("{address}:9092")));
+        java.arg(source).arg(brokers.join(",")).args(more);
         java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(files::append(&log)?);
         let mut child = java.spawn().context("run Java")?;
         let replies = BufReader::new(child.stdout.take().context("open a pipe")?);
