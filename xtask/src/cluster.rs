@@ -335,6 +335,11 @@ impl Status {
         self.0["waiting_for"].as_array().is_some_and(|waits| waits.iter().any(|wait| wait["code"] == "taken-out"))
     }
 
+    /// The `state`, `reason` and `unwritten_millis` of the write-back.
+    pub fn write_back(&self) -> &Value {
+        &self.0["figures"]["write_back"]
+    }
+
     /// The status of `kafka`, `zookeeper` or `controller`.
     pub fn service(&self, name: &str) -> &Value {
         &self.0["services"][name]

@@ -1,4 +1,4 @@
-//! The disk of a broker: ext4 on a loop device, which can stall, be slow or be full.
+//! The disk of a broker: ext4 on a loop device, which can stall, be slow, be full or lose its power.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -6,15 +6,20 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::fcntl::posix_fallocate;
 use nix::sys::stat::{major, minor};
 use nix::sys::statvfs::statvfs;
+use nix::unistd::syncfs;
 
 use crate::files;
 use crate::process::{self, ProcessId};
 
+/// The default of `vm.dirty_expire_centisecs`. A machine may have another value, so the benchmarks that depend on it
+/// call [`Disk::sync`] with this period.
+pub const LINUX_WRITE_BACK: Duration = Duration::from_secs(30);
 /// The image is sparse.
 const SIZE: u64 = 8 << 30;
 /// Keeps a file system frozen until stdin is closed. The kernel closes it even if the benchmark is killed. The time
@@ -25,6 +30,7 @@ timeout -s KILL 180 cat; ended=$?; fsfreeze -u "$0" && exit $ended"#;
 /// A mounted disk. Drop it after the processes that use it have exited.
 #[derive(Debug)]
 pub struct Disk {
+    image: PathBuf,
     mount: PathBuf,
     /// The process that keeps the file system frozen.
     freezer: Option<Child>,
@@ -35,20 +41,55 @@ pub struct Disk {
 impl Disk {
     /// Creates a disk and mounts it at `dir/disk`. The kernel frees the loop device with the mount.
     pub fn create(dir: &Path) -> Result<Self> {
-        let (image, mount) = (dir.join("disk.img"), dir.join("disk"));
-        files::make_dir(&mount)?;
+        let image = dir.join("disk.img");
+        files::make_dir(dir)?;
         files::create(&image)?.set_len(SIZE)?;
+        Self::create_on(image, dir)
+    }
+
+    /// The same with an image or a block device that the benchmark has created.
+    pub fn create_on(image: PathBuf, dir: &Path) -> Result<Self> {
+        let mount = dir.join("disk");
+        files::make_dir(&mount)?;
         let lazy = "lazy_itable_init=1,lazy_journal_init=1,nodiscard";
         // The JVMs run as root, and must not have reserved blocks beyond the free space.
         process::output(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0", "-E", lazy]).arg(&image))?;
-        process::output(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&image).arg(&mount))?;
-        let disk = Self { mount, freezer: None, cgroup: None };
+        mount_image(&image, &mount)?;
+        let disk = Self { image, mount, freezer: None, cgroup: None };
         files::make_dir(disk.log_dir()).map(|()| disk)
     }
 
     /// The broker's log directory.
     pub fn log_dir(&self) -> PathBuf {
         self.mount.join("kafka")
+    }
+
+    /// Writes all changes of the file system back.
+    pub fn sync(&self) -> Result<()> {
+        syncfs(fs::File::open(&self.mount)?).with_context(|| format!("sync {}", self.mount.display()))
+    }
+
+    /// Loses all that is not written back: the file system stops without a flush of its data or its journal.
+    pub fn cut_power(&self) -> Result<()> {
+        // Without its mount, the path would be on a file system of the machine.
+        let image = files::read(self.device()?.join("loop/backing_file"))?;
+        ensure!(Path::new(image.trim_end()) == self.image, "{} is not on its loop device", self.mount.display());
+        process::output(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.mount))?;
+        // xfs_io exits with 0 after some failures.
+        ensure!(files::create(self.mount.join("probe")).is_err(), "{} still accepts writes", self.mount.display());
+        Ok(())
+    }
+
+    /// Mounts the disk again after [`Disk::cut_power`], when no process uses it any more.
+    pub fn restore_power(&self) -> Result<()> {
+        process::output(Command::new("umount").arg(&self.mount))?;
+        mount_image(&self.image, &self.mount)
+    }
+
+    /// The directory of the mounted device in sysfs.
+    pub fn device(&self) -> Result<PathBuf> {
+        let device = fs::metadata(&self.mount)?.dev();
+        Ok(format!("/sys/dev/block/{}:{}", major(device), minor(device)).into())
     }
 
     /// Leaves this many bytes free, until the returned file is removed. The image does not grow.
@@ -112,6 +153,10 @@ impl Disk {
         let writes = writes.map_or_else(|| "max".to_owned(), |writes| writes.to_string());
         files::write(cgroup.join("io.max"), format!("{device} wiops={writes}"))
     }
+}
+
+fn mount_image(image: &Path, mount: &Path) -> Result<()> {
+    process::output(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(image).arg(mount)).map(|_| ())
 }
 
 impl Drop for Disk {

@@ -10,6 +10,7 @@ mod full_disks;
 mod machines;
 mod nodes;
 mod outages;
+mod power_cut;
 mod restarts;
 mod sick_disk;
 mod situations;
@@ -35,7 +36,7 @@ use nodes::{Layout, Nodes};
 use situations::{SITUATIONS, Situation};
 use table::Row;
 
-const PROGRAMS: [fetch::Program; 9] = [
+const PROGRAMS: [fetch::Program; 10] = [
     fetch::KCAT,
     ("ip", "iproute2", "iproute"),
     ("unshare", "util-linux", "util-linux"),
@@ -43,6 +44,7 @@ const PROGRAMS: [fetch::Program; 9] = [
     ("fsfreeze", "util-linux", "util-linux"),
     ("mount", "mount", "util-linux"),
     fetch::MKFS_EXT4,
+    ("xfs_io", "xfsprogs", "xfsprogs"),
     ("openssl", "openssl", "openssl"),
     ("systemctl", "systemd", "systemd"),
 ];
@@ -200,9 +202,9 @@ impl Bench<'_> {
             let name = format!("stress-{side}-{kind}{first}");
             within(self.task, &name, self.options.keep_logs, |dir| {
                 self.task.print(format!("stress: {side}: starting a cluster {layout}"));
-                let usual_timeout = left[0].has_usual_timeout;
-                let mut nodes = Nodes::create(self.side, layout, usual_timeout, self.servers, dir)?;
-                let fits = |it: &Situation| it.layout(variant) == Some(layout) && it.has_usual_timeout == usual_timeout;
+                let setup = left[0].setup;
+                let mut nodes = Nodes::create(self.side, layout, setup, self.servers, dir)?;
+                let fits = |it: &Situation| it.layout(variant) == Some(layout) && it.setup == setup;
                 while let Some((situation, rest)) = left.split_first().filter(|(next, _)| fits(next)) {
                     let measured = trial::measure(self, &mut nodes, situation);
                     let (row, healthy) = measured.with_context(|| format!("run {} under {side}", situation.name))?;

@@ -1,8 +1,7 @@
-//! Two faults at once: a power cut, and a disk that does not survive it. The broker with the new, empty disk is up
-//! first, because the others recover their logs. If it becomes the leader, the two full replicas truncate.
+//! Two faults at once: all nodes are killed, and one disk is replaced. The broker with the new, empty disk is up first,
+//! because the others recover their logs. If it becomes the leader, the two full replicas truncate.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -10,16 +9,14 @@ use nix::sys::signal::Signal;
 
 use super::Side;
 use super::machines::{ADDRESSES, NAMES};
-use super::nodes::{Layout, has_exited};
+use super::nodes::{Layout, empty};
 use super::trial::Trial;
-use crate::cluster::STOP_LIMIT;
 use crate::cluster::wire::{self, Partition};
 use crate::files;
 use crate::load::{PARTITIONS, TOPIC};
-use crate::process::ProcessId;
-use crate::task::{seconds, wait};
+use crate::task::seconds;
 
-/// The time for which the producer writes before the power cut.
+/// The time for which the producer writes before the kill.
 const WRITING: Duration = Duration::from_secs(6);
 /// The time from the boot until the brokers with full disks continue their start. A plain broker can register only
 /// after ZooKeeper has started and its old session has expired (18 s), so a shorter head start would be none.
@@ -33,7 +30,9 @@ pub fn dead_disk(trial: &mut Trial<'_, '_>) -> Result<()> {
     let [victim, _] = trial.victims();
     (trial.is_final, trial.stops_nodes) = (true, true);
     trial.pass(WRITING)?;
-    cut_power(trial)?;
+    let processes = trial.nodes.suspend_all();
+    trial.kill_producer();
+    trial.nodes.kill_all(&processes)?;
     empty(&trial.nodes.disks[victim].log_dir())?;
 
     let mut boot = Boot { victim, begun: Instant::now(), all_led: None, recover_runs: 0 };
@@ -67,33 +66,7 @@ pub fn dead_disk(trial: &mut Trial<'_, '_>) -> Result<()> {
     Ok(())
 }
 
-/// Kills the producer and all processes of all nodes, and empties the runtime directories as a boot does.
-fn cut_power(trial: &mut Trial<'_, '_>) -> Result<()> {
-    let all = || (0..NAMES.len()).flat_map(|n| trial.nodes.processes(n)).collect::<Vec<ProcessId>>();
-    // A stopped process cannot react to the exit of another, or start a child that the second search misses.
-    for process in all() {
-        process.signal(Signal::SIGSTOP);
-    }
-    let processes = all();
-    for process in &processes {
-        process.signal(Signal::SIGKILL);
-    }
-    trial.kill_producer();
-    // `Trial::until` would restart the units.
-    wait(STOP_LIMIT, "the killed processes to exit", || {
-        Ok(processes.iter().all(|it| has_exited(it.pid)).then_some(()))
-    })?;
-    if *trial.nodes.side != Side::Plain {
-        NAMES.iter().try_for_each(|name| empty(&trial.nodes.dir.join(name).join("run")))?;
-    }
-    Ok(())
-}
-
-fn empty(dir: &Path) -> Result<()> {
-    files::entries(dir)?.iter().try_for_each(files::remove)
-}
-
-/// The cluster after the power has returned.
+/// The cluster after the kill.
 struct Boot {
     /// The node with the empty disk.
     victim: usize,
@@ -154,7 +127,7 @@ impl Boot {
 }
 
 /// The partitions that have a leader, as that leader reports them. Another broker may still name a leader from before
-/// the power cut.
+/// the kill.
 fn led_partitions() -> Vec<Partition> {
     let of = |n: usize| {
         let seen = wire::metadata(ADDRESSES[n], Some(TOPIC)).unwrap_or_default();

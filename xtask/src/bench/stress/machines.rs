@@ -110,6 +110,11 @@ pub fn set_powering_off(is_so: bool) -> Result<()> {
     if is_so { files::write(POWERING_OFF, "") } else { files::remove(POWERING_OFF) }
 }
 
+/// Gives all machines the id of another boot.
+pub fn change_boot_id() -> Result<()> {
+    replace("/proc/sys/kernel/random/boot_id", "/run/boot_id", &files::read("/proc/sys/kernel/random/uuid")?)
+}
+
 /// The number of TCP connections that a machine has accepted so far, on all ports.
 pub fn accepted(n: usize) -> Result<u64> {
     let [program, namespace] = enter(n);

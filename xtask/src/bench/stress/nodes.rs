@@ -15,11 +15,11 @@ use super::machines::{self, BRIDGE, NAMES};
 use super::{Side, tls};
 use crate::bench::disk::Disk;
 use crate::bench::{RESTART, stock};
-use crate::cluster::{CLUSTER_ID, COMBINED, SYSTEMD_VARIABLES, Status};
+use crate::cluster::{CLUSTER_ID, COMBINED, STOP_LIMIT, SYSTEMD_VARIABLES, Status};
 use crate::fetch::Fetched;
 use crate::files;
 use crate::process::{self, CommandOutput, ProcessId};
-use crate::task::POLL;
+use crate::task::{POLL, wait};
 
 /// The heaps of a quorum member and of a broker.
 const HEAPS: (&str, &str) = ("256m", "512m");
@@ -62,13 +62,32 @@ impl fmt::Display for Layout {
     }
 }
 
+/// What a situation needs of its cluster, besides the layout.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Setup {
+    Default,
+    /// With KRaft: the brokers' sessions last as long as with a heap of more than 2 GB, which is Kafka's default.
+    UsualTimeout,
+    /// The data of the quorum member and the state of kafka-node are on the broker's disk.
+    OneDisk,
+}
+
+impl Setup {
+    /// The directory of these two, below that of the node.
+    fn state_prefix(self) -> &'static str {
+        match self {
+            Setup::Default | Setup::UsualTimeout => "",
+            Setup::OneDisk => "disk/",
+        }
+    }
+}
+
 /// A running cluster. Dropping it kills every descendant of this process.
 #[derive(Debug)]
 pub struct Nodes<'a> {
     pub side: &'a Side,
     pub layout: Layout,
-    /// With KRaft: the brokers' sessions last as long as with a heap of more than 2 GB, which is Kafka's default.
-    has_usual_timeout: bool,
+    setup: Setup,
     pub dir: &'a Path,
     pub disks: Vec<Disk>,
     /// In the order of their start.
@@ -138,15 +157,9 @@ impl Unit {
 }
 
 impl<'a> Nodes<'a> {
-    pub fn create(
-        side: &'a Side,
-        layout: Layout,
-        has_usual_timeout: bool,
-        fetched: &Fetched,
-        dir: &'a Path,
-    ) -> Result<Self> {
+    pub fn create(side: &'a Side, layout: Layout, setup: Setup, fetched: &Fetched, dir: &'a Path) -> Result<Self> {
         let disks = NAMES.iter().map(|name| Disk::create(&dir.join(name))).collect::<Result<_>>()?;
-        let mut nodes = Self { side, layout, has_usual_timeout, dir, disks, units: Vec::new() };
+        let mut nodes = Self { side, layout, setup, dir, disks, units: Vec::new() };
         if layout == Layout::Tls {
             tls::create(dir)?;
         }
@@ -171,7 +184,8 @@ impl<'a> Nodes<'a> {
 
     /// Writes the configuration of a node. Returns the name and the command of its one unit.
     fn supervisor(&self, binary: &Path, fetched: &Fetched, n: usize) -> Result<Vec<(&'static str, Vec<String>)>> {
-        for below in ["member", "run", "state", "cache"] {
+        let prefix = self.setup.state_prefix();
+        for below in [&format!("{prefix}member"), &format!("{prefix}state"), "run", "cache"] {
             files::make_dir(self.dir.join(NAMES[n]).join(below))?;
         }
         let text = self.configuration(fetched);
@@ -183,10 +197,12 @@ impl<'a> Nodes<'a> {
 
     fn configuration(&self, fetched: &Fetched) -> String {
         let own = format!("{}/{{node}}", self.dir.display());
+        let prefix = self.setup.state_prefix();
         // With an option for class data sharing, kafka-node creates no archives in the middle of a measurement.
         let options = format!("jvm_options = [\"{C1}\", \"-Xshare:auto\"]");
-        let member = format!("data_dir = \"{own}/member\"\nheap = \"{}\"\n{options}", HEAPS.0);
-        let timeout = if self.has_usual_timeout { "properties.'broker.session.timeout.ms' = 9000" } else { "" };
+        let member = format!("data_dir = \"{own}/{prefix}member\"\nheap = \"{}\"\n{options}", HEAPS.0);
+        let timeout =
+            if self.setup == Setup::UsualTimeout { "properties.'broker.session.timeout.ms' = 9000" } else { "" };
         let quorum = match self.layout {
             Layout::ZooKeeper => format!("[zookeeper]\n{member}"),
             Layout::External => format!("[zookeeper]\nconnect = \"{BRIDGE}:2181\""),
@@ -208,7 +224,7 @@ home = "{java}"
 settle = "5s"
 [paths]
 runtime_dir = "{own}/run"
-state_dir = "{own}/state"
+state_dir = "{own}/{prefix}state"
 cache_dir = "{own}/cache"
 allow_temporary = true
 [kafka]
@@ -239,7 +255,7 @@ heap = "{heap}"
     /// Writes the files of a node without kafka-node. Returns the names and the commands of its units.
     fn plain(&self, fetched: &Fetched, n: usize) -> Result<Vec<(&'static str, Vec<String>)>> {
         let home = self.dir.join(NAMES[n]);
-        let (data, log_dir) = (home.join("member"), self.disks[n].log_dir());
+        let (data, log_dir) = (home.join(self.setup.state_prefix()).join("member"), self.disks[n].log_dir());
         // Without their quotes, the lines of TOML are properties.
         let unit = |name, heap, main, text: &str| -> Result<_> {
             let arguments = stock::arguments(fetched, &home, name, heap, main, &text.replace('"', ""))?;
@@ -355,6 +371,33 @@ heap = "{heap}"
         all.filter(|pid| own.contains(pid)).filter_map(ProcessId::of).collect()
     }
 
+    /// Stops the processes of all nodes with SIGSTOP, and returns them. A stopped process cannot react to the exit of
+    /// another, or start a child that the second search misses.
+    pub fn suspend_all(&self) -> Vec<ProcessId> {
+        let mut processes = Vec::new();
+        for _ in 0..2 {
+            processes = (0..NAMES.len()).flat_map(|n| self.processes(n)).collect();
+            for process in &processes {
+                process.signal(Signal::SIGSTOP);
+            }
+        }
+        processes
+    }
+
+    /// Kills the processes of [`Nodes::suspend_all`], and empties the runtime directories as a boot does.
+    pub fn kill_all(&self, processes: &[ProcessId]) -> Result<()> {
+        for process in processes {
+            process.signal(Signal::SIGKILL);
+        }
+        wait(STOP_LIMIT, "the killed processes to exit", || {
+            Ok(processes.iter().all(|it| has_exited(it.pid)).then_some(()))
+        })?;
+        if *self.side != Side::Plain {
+            NAMES.iter().try_for_each(|name| empty(&self.dir.join(name).join("run")))?;
+        }
+        Ok(())
+    }
+
     /// A slow disk is slow for every process of its node, also for the one that probes it.
     pub fn slow_down(&mut self, n: usize, writes: u32) -> Result<()> {
         let processes = self.processes(n);
@@ -412,6 +455,10 @@ heap = "{heap}"
 pub fn has_exited(pid: u32) -> bool {
     let threads = files::entries(format!("/proc/{pid}/task")).map_or(0, |all| all.len());
     threads <= 1 && !ProcessId::of(pid).is_some_and(ProcessId::alive)
+}
+
+pub fn empty(dir: &Path) -> Result<()> {
+    files::entries(dir)?.iter().try_for_each(files::remove)
 }
 
 fn spawn(words: &[String], log: &Path) -> Result<Child> {

@@ -12,8 +12,9 @@ use nix::sys::signal::Signal;
 use super::dead_disk::dead_disk;
 use super::full_disks::all_disks_fill;
 use super::machines::{self, ADDRESSES, NAMES};
-use super::nodes::{Layout, MAX_CONNECTIONS};
+use super::nodes::{Layout, MAX_CONNECTIONS, Setup};
 use super::outages::{cut_link, dead_leader, dead_machine};
+use super::power_cut::power_cut;
 use super::restarts::{certificate, dead_name, full_disk, hung_stop, late_secret, member_disk, spinning_stop};
 use super::sick_disk::sick_disk;
 use super::trial::Trial;
@@ -48,8 +49,7 @@ pub struct Situation {
     seconds: (u64, u64),
     /// The settings of the producer whose writes are measured.
     pub producer: &'static str,
-    /// With KRaft, kafka-node's side has the session timeout of a large heap.
-    pub has_usual_timeout: bool,
+    pub setup: Setup,
     pub act: fn(&mut Trial<'_, '_>) -> Result<()>,
 }
 
@@ -64,9 +64,13 @@ const STOP: (u64, u64) = (130, 115);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 23] = [
+pub const SITUATIONS: [Situation; 24] = [
     // It is first because it needs a new cluster: every producer counts from 0, so older records would hide a loss.
-    situation("dead-disk", "a power cut kills one disk, whose broker is up first", BOTH, (180, 120), dead_disk),
+    situation("dead-disk", "all nodes are killed, one with an empty disk is up first", BOTH, (180, 120), dead_disk),
+    Situation {
+        setup: Setup::OneDisk,
+        ..situation("power-cut", "all nodes lose power at once", BOTH, (300, 180), power_cut)
+    },
     situation("typo", "a typing error in one node's file, no reload", KRAFT, (45, 36), typo),
     situation("no-route", "one node has no route to another", BOTH, (15, 10), no_route),
     situation("names", "host names do not resolve", BOTH, (100, 70), names),
@@ -84,7 +88,7 @@ pub const SITUATIONS: [Situation; 23] = [
     situation("full-disk", "a start with 56 MB free", BOTH, START, full_disk),
     situation("hung-stop", "a stop while the broker's disk hangs", BOTH, STOP, hung_stop),
     situation("spinning-stop", "a stop while a thread of the broker spins", BOTH, STOP, spinning_stop),
-    situation("power-off", "a power-off while another node is down, then a power cut", BOTH, (90, 45), power_off),
+    situation("power-off", "a power-off while another node is down, then a kill", BOTH, (90, 45), power_off),
     outage("dead-machine", "a machine vanishes", BOTH, (25, 20), dead_machine),
     outage("cut-link", "one node has no link to the active controller's", KRAFT, (6, 6), cut_link),
     outage("dead-leader", "the active controller's machine vanishes", KRAFT, (25, 20), dead_leader),
@@ -103,7 +107,7 @@ const fn situation(
     seconds: (u64, u64),
     act: fn(&mut Trial<'_, '_>) -> Result<()>,
 ) -> Situation {
-    Situation { name, title, layouts, seconds, producer: IMPATIENT, has_usual_timeout: false, act }
+    Situation { name, title, layouts, seconds, producer: IMPATIENT, setup: Setup::Default, act }
 }
 
 const fn outage(
@@ -113,7 +117,7 @@ const fn outage(
     seconds: (u64, u64),
     act: fn(&mut Trial<'_, '_>) -> Result<()>,
 ) -> Situation {
-    Situation { has_usual_timeout: true, ..situation(name, title, layouts, seconds, act) }
+    Situation { setup: Setup::UsualTimeout, ..situation(name, title, layouts, seconds, act) }
 }
 
 impl Situation {
@@ -276,7 +280,7 @@ fn power_off(trial: &mut Trial<'_, '_>) -> Result<()> {
     machines::set_powering_off(true)?;
     let begun = Instant::now();
     let stopped = trial.until(trial.time, |trial| trial.nodes.stop(victim, None))?;
-    let end = if stopped { format!("off after {}", seconds(begun.elapsed())) } else { "power cut".to_owned() };
+    let end = if stopped { format!("off after {}", seconds(begun.elapsed())) } else { "killed".to_owned() };
     if !stopped {
         trial.note_why(victim)?;
         for pid in trial.nodes.pids(victim) {
