@@ -42,7 +42,8 @@ const RESTART: Duration = Duration::from_secs(1);
 pub enum Figure {
     /// Time and CPU from exec to ready: kafka-node compared with the stock command lines
     Startup(startup::Options),
-    /// Throughput, latency and the broker's CPU: kafka-node's JVM options compared with the stock command line
+    /// Throughput, latency and the broker's CPU: kafka-node's JVM options compared with the stock command line, or
+    /// the price of the write-back
     Load(load::Options),
     /// Memory and CPU of the supervisor while the JVMs are ready
     Idle {

@@ -156,7 +156,8 @@ impl Disk {
 }
 
 fn mount_image(image: &Path, mount: &Path) -> Result<()> {
-    process::output(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(image).arg(mount)).map(|_| ())
+    let options = if image.is_file() { "loop,noinit_itable" } else { "noinit_itable" };
+    process::output(Command::new("mount").args(["-o", options]).arg(image).arg(mount)).map(|_| ())
 }
 
 impl Drop for Disk {

@@ -1,6 +1,11 @@
 //! `cargo xtask bench load`: what the JVM's options are worth. One combined node takes the records of Kafka's own
 //! performance producer, in turns under kafka-node and with the stock command line, each time from a new start.
 
+mod drive;
+mod means;
+mod prices;
+mod write_back;
+
 use std::net::Ipv4Addr;
 use std::path::Path;
 
@@ -42,6 +47,11 @@ pub struct Options {
     /// Measure this kafka-node instead of a new release build
     #[arg(long, value_name = "PATH")]
     binary: Option<std::path::PathBuf>,
+    /// Measure the price of each means to write records back instead (needs root)
+    #[arg(long, conflicts_with = "trials")]
+    write_back: bool,
+    #[command(flatten)]
+    prices: write_back::Options,
 }
 
 /// What one side has reached in one round.
@@ -57,6 +67,9 @@ struct Reached {
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     let binary = cargo::given_or_built(task, options.binary.as_deref(), "release")?;
     let server = Fetched { java_home: fetch::java(task, options.java)?, ..fetch::release(task, KAFKA_4)? };
+    if options.write_back {
+        return write_back::run(task, options, &binary, &server);
+    }
     let clients = fetch::fetch_for(task, 11)?;
     // `None` is plain Kafka.
     let ours = std::iter::once("").chain(options.trials.iter().map(String::as_str));
