@@ -38,6 +38,13 @@ pub(super) fn watches() -> usize {
     setting("fs/inotify/max_user_watches").unwrap_or_default() as usize / 8 * 7
 }
 
+/// Before Linux 4.4, `syncfs` discards the write errors of all files, so that Kafka would never see one.
+pub(super) fn syncfs_keeps_errors() -> bool {
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let numbers = Vec::from_iter(release.split(['.', '-']).take(2).map_while(|it| it.trim().parse::<u32>().ok()));
+    numbers[..] >= [4, 4][..]
+}
+
 fn setting(name: &str) -> Option<u32> {
     fs::read_to_string(format!("/proc/sys/{name}")).ok()?.trim().parse().ok()
 }

@@ -6,12 +6,14 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
 use nix::errno::Errno;
+use nix::unistd::syncfs;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::background::Worker;
@@ -37,6 +39,7 @@ struct Writer {
     log_dir: String,
     period: Duration,
     most_watches: usize,
+    may_sync_whole: bool,
     clock: Clock,
     pace: Pace,
     workers: [Worker; BATCH],
@@ -74,6 +77,7 @@ pub(crate) fn serve() {
             log_dir,
             period,
             most_watches,
+            may_sync_whole: kernel::syncfs_keeps_errors(),
             clock: Clock::start(),
             pace: Pace::default(),
             workers: Default::default(),
@@ -127,12 +131,20 @@ impl Writer {
         let deadline = Deadline::after(LONGEST_ROUND);
         let mut has_news = false;
         let mut pause = Duration::ZERO;
-        for batch in changed.chunks(BATCH) {
+        let mut batches = changed.chunks(BATCH);
+        while let Some(batch) = batches.next() {
             sleep(pause);
             let batch_began = self.clock.now();
             batch.iter().for_each(|name| changes.watch(name));
-            has_news |= self.sync(batch, deadline)?;
-            pause = self.pace.after_batch(batch_began, self.clock.now());
+            let has_synced = self.sync(batch, deadline)?;
+            has_news |= has_synced;
+            let now = self.clock.now();
+            pause = self.pace.after_batch(batch_began, now);
+            let left = u32::try_from(batches.len()).unwrap_or(u32::MAX);
+            if has_synced && self.may_sync_whole && self.pace.prefers_whole(now, now.since(batch_began), left) {
+                batches.by_ref().flatten().for_each(|name| changes.watch(name));
+                pause = self.sync_whole(deadline)?;
+            }
         }
         if has_news {
             // An older mark is still true.
@@ -154,7 +166,7 @@ impl Writer {
         }
         let mut has_news = false;
         for (name, result) in results {
-            let end = result.wait(deadline).unwrap_or_else(|| Err(io::Error::other("its disk is too busy")));
+            let end = result.wait(deadline).unwrap_or_else(too_busy);
             let end = end.map_err(|error| Failure::of_sync(name, error))?;
             has_news |= self.synced.remove(name) != end;
             self.synced.extend(end.map(|end| (name.clone(), end)));
@@ -162,8 +174,21 @@ impl Writer {
         Ok(has_news)
     }
 
+    /// Returns the pause after it.
+    fn sync_whole(&mut self, deadline: Deadline) -> Result<Duration, Failure> {
+        let (began, log_dir) = (self.clock.now(), self.log_dir.clone());
+        let result = self.workers[0].spawn(move || Ok(syncfs(File::open(log_dir)?)?));
+        // Kafka still learns of an error in its own files, and this one may be about another program's.
+        result.wait(deadline).unwrap_or_else(too_busy).map_err(Failure::Other)?;
+        Ok(self.pace.after_whole(began, self.clock.now()))
+    }
+
     fn report(&mut self, progress: Progress) {
         self.is_complete = progress == Progress::Complete;
         let _ = send(&mut io::stdout().lock(), &(&self.log_dir, progress));
     }
+}
+
+fn too_busy<T>() -> io::Result<T> {
+    Err(io::Error::other("its disk is too busy"))
 }

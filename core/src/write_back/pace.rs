@@ -1,4 +1,5 @@
 //! Decides how much of a disk the write-back may use. A round syncs each changed partition once, in batches.
+//! Many partitions on a fast disk get one sync of their file system instead, which spares a flush of the disk for each.
 
 use std::time::Duration;
 
@@ -13,6 +14,13 @@ pub const LONGEST_ROUND: Duration = Duration::from_secs(30);
 const PARTS: u32 = 3;
 /// What they may take at once, so that one slow batch delays no other.
 const CREDIT: Duration = Duration::from_millis(500);
+/// Fewer batches than these are not worth a sync of the file system, which also writes the files of other programs.
+const MANY_BATCHES: u32 = 3;
+/// That sync cannot pause, and the quorum's writes queue behind it. It needs less than half the time of the batches.
+const LONGEST_BATCHES: Duration = Duration::from_secs(3);
+const LONGEST_WHOLE: Duration = Duration::from_millis(1500);
+/// A volume with a limit for each second passes a batch quickly, so only a sync of the whole shows that it is slow.
+const SLOW_WHOLE_LASTS: Duration = Duration::from_secs(600);
 const FIRST_REST: Duration = Duration::from_secs(60);
 const LONGEST_REST: Duration = Duration::from_secs(30 * 60);
 
@@ -21,6 +29,7 @@ pub struct Pace {
     /// When the past batches will be within their share.
     paid_at: Moment,
     last_rest: Duration,
+    no_whole_until: Moment,
 }
 
 impl Pace {
@@ -28,6 +37,19 @@ impl Pace {
     pub fn after_batch(&mut self, began: Moment, now: Moment) -> Duration {
         self.paid_at = self.paid_at.max(began) + now.since(began).min(LONGEST_ROUND) * PARTS;
         self.paid_at.since(now + CREDIT * (PARTS - 1))
+    }
+
+    /// Whether to sync the whole file system, if one batch `took` so long, and so many are `left`.
+    pub fn prefers_whole(&self, now: Moment, took: Duration, left: u32) -> bool {
+        left >= MANY_BATCHES && took * left <= LONGEST_BATCHES && now >= self.no_whole_until
+    }
+
+    /// The pause after a sync of the whole file system.
+    pub fn after_whole(&mut self, began: Moment, now: Moment) -> Duration {
+        if now.since(began) > LONGEST_WHOLE {
+            self.no_whole_until = now + SLOW_WHOLE_LASTS;
+        }
+        self.after_batch(began, now)
     }
 
     /// The pause after a complete round.
@@ -74,6 +96,15 @@ mod tests {
         for (batches, each) in [(250, SECOND / 100), (2, SECOND), (1, SECOND * 9)] {
             assert!((0.33..0.34).contains(&rounds(batches, each).1));
         }
+    }
+
+    #[test]
+    fn only_many_partitions_on_a_fast_disk_are_synced_at_once() {
+        let (mut pace, now) = (Pace::default(), Moment::ZERO);
+        let cases = [(SECOND / 200, 250), (SECOND / 200, 1), (SECOND / 20, 250)];
+        assert_eq!(cases.map(|(took, left)| pace.prefers_whole(now, took, left)), [true, false, false]);
+        pace.after_whole(now, now + SECOND * 2);
+        assert_eq!([60, 700].map(|later| pace.prefers_whole(now + SECOND * later, SECOND / 200, 250)), [false, true]);
     }
 
     #[test]
