@@ -11,7 +11,7 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,6 +24,7 @@ use crate::config::{Config, METADATA_DIR, QuorumKind};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
+use crate::machine::names;
 use crate::machine::{Fact, last_start, metadata_log, mounts, sockets};
 use crate::model::{Role, Roles};
 use crate::plan::{Plan, properties};
@@ -331,12 +332,12 @@ pub(crate) fn resolve(host: &str) -> Fact<Vec<IpAddr>> {
     if bare.is_empty() {
         return Ok(vec![Ipv4Addr::UNSPECIFIED.into()]); // Kafka treats an empty host as the wildcard address
     }
-    let addresses = (bare, 0).to_socket_addrs().map_err(|error| {
+    let addresses = names::look_up((bare, 0)).map_err(|error| {
         // The standard library adds its own text to the message of getaddrinfo.
         let reason = error.to_string();
         reason.strip_prefix("failed to lookup address information: ").unwrap_or(&reason).to_owned()
     })?;
-    Ok(addresses.map(|address| address.ip()).collect())
+    Ok(addresses.iter().map(|address| address.ip()).collect())
 }
 
 fn directory(root: &HostRoot, config: &Config, role: Role, key: &'static str, path: PathBuf) -> DirectoryFacts {

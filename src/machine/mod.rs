@@ -22,6 +22,7 @@ pub mod jvm_options;
 pub(crate) mod last_start;
 pub(crate) mod metadata_log;
 pub mod mounts;
+pub(crate) mod names;
 pub mod node_config;
 pub(crate) mod node_lock;
 pub(crate) mod node_release;

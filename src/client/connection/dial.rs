@@ -8,16 +8,24 @@
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::time::Duration;
 
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::security::access::AccessError;
 use crate::security::tls::{self, ClientCertificate};
 
+use super::parallel::first_success;
 use super::resolver;
+
+const HEAD_START: Duration = Duration::from_millis(200);
+/// Java uses IPv6 beside IPv4 only if the operator asks for that, and a server in the same site responds much sooner.
+const OTHER_KIND_LIMIT: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum NoConnection {
@@ -71,22 +79,51 @@ impl Link {
     }
 }
 
-/// Connects to `address` (`host:port`). If the name has several addresses, they are tried in turn.
+/// Connects to `address` (`host:port`).
 pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
     let resolved = resolver::resolve(address).await.map_err(NoConnection::Unresolvable)?;
-    let mut last = NoConnection::Unresolvable(format!("{address} has no address"));
-    for address in resolved {
-        match TcpStream::connect(address).await {
-            Ok(stream) => {
-                // A request is one small write, and the caller waits for the reply. Nagle's algorithm would only delay
-                // it.
-                let _ = stream.set_nodelay(true);
-                return Ok(stream);
-            }
-            Err(error) => last = classify(&error),
+    let stream = connect_to_any(&resolved).await?;
+    // A request is one small write, and the caller waits for the reply. Nagle's algorithm would only delay it.
+    let _ = stream.set_nodelay(true);
+    Ok(stream)
+}
+
+/// Each address has a head start before the next, and can still win after it. The error is that of the first, which Java
+/// uses. A silent address of the other kind does not delay that for long.
+async fn connect_to_any(addresses: &[SocketAddr]) -> Result<TcpStream, NoConnection> {
+    let attempt = async |address| TcpStream::connect(address).await.map_err(|error| classify(&error));
+    match *addresses {
+        [] => Err(NoConnection::Unresolvable("it has no address".to_owned())),
+        [only] => attempt(only).await,
+        [first, next, ..] => {
+            let others = boxed(&addresses[1..]);
+            let others = async {
+                match first.is_ipv4() == next.is_ipv4() {
+                    true => others.await,
+                    false => timeout(OTHER_KIND_LIMIT, others).await.unwrap_or(Err(NoConnection::Unreachable)),
+                }
+            };
+            first_success(attempt(first), HEAD_START, others).await.map_err(|[error, _]| error)
         }
     }
-    Err(last)
+}
+
+/// A future cannot contain itself.
+fn boxed(addresses: &[SocketAddr]) -> Pin<Box<dyn Future<Output = Result<TcpStream, NoConnection>> + Send + '_>> {
+    Box::pin(connect_to_any(addresses))
+}
+
+/// `address`, or the one of its addresses that responds if it has both kinds. That is for a library which tries them one
+/// after the other, in the order of the C library.
+pub(crate) async fn as_java_takes(address: String) -> String {
+    let all = timeout(HEAD_START, resolver::resolve(&address)).await.ok().and_then(Result::ok).unwrap_or_default();
+    match all[..] {
+        [first, .., last] if first.is_ipv4() != last.is_ipv4() => {
+            let stream = timeout(HEAD_START * 3, connect_to_any(&all)).await.ok().and_then(Result::ok);
+            stream.and_then(|it| it.peer_addr().ok()).unwrap_or(first).to_string()
+        }
+        _ => address,
+    }
 }
 
 fn classify(error: &io::Error) -> NoConnection {
@@ -95,5 +132,41 @@ fn classify(error: &io::Error) -> NoConnection {
         ErrorKind::TimedOut => NoConnection::Unreachable,
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => NoConnection::NoRoute(error.to_string()),
         _ => NoConnection::Local(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpSocket};
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(20);
+
+    /// A listener whose queue is full, so that Linux drops each further attempt, as a firewall would.
+    async fn silent() -> (SocketAddr, impl Sized) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(0).unwrap();
+        let address = listener.local_addr().unwrap();
+        (address, (TcpStream::connect(address).await.unwrap(), listener))
+    }
+
+    #[tokio::test]
+    async fn a_silent_address_does_not_hide_the_next() {
+        let (first, _full) = silent().await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let second = listener.local_addr().unwrap();
+        let stream = timeout(LIMIT, connect_to_any(&[first, second])).await.unwrap().unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), second);
+    }
+
+    #[tokio::test]
+    async fn a_refusal_of_the_first_kind_counts_although_the_other_is_silent() {
+        let (SocketAddr::V4(other), _full) = silent().await else { unreachable!() };
+        let unused = TcpSocket::new_v4().unwrap();
+        unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let both = [unused.local_addr().unwrap(), (other.ip().to_ipv6_mapped(), other.port()).into()];
+        assert_eq!(timeout(LIMIT, connect_to_any(&both)).await.unwrap().err(), Some(NoConnection::Refused));
     }
 }

@@ -7,13 +7,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
+
+use crate::machine::names;
 
 /// How long to wait for a lookup if an earlier result exists. A name server in the same network needs a millisecond.
 const FRESH_WITHIN: Duration = Duration::from_millis(100);
@@ -36,7 +38,7 @@ fn names() -> MutexGuard<'static, BTreeMap<String, Name>> {
 
 /// The current addresses of `address`, or the last known ones if the lookup fails or is slow.
 pub async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
-    resolve_by(address, |address| Ok(address.to_socket_addrs()?.collect())).await
+    resolve_by(address, |address| names::look_up(address)).await
 }
 
 /// Resolves the address of a JVM on this node, and keeps the result until [`unpin`].

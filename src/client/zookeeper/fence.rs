@@ -22,11 +22,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use zookeeper_client::Error;
 
+use crate::client::connection::dial;
 use crate::machine::deadline::Deadline;
 use crate::machine::sockets::is_connection_of;
 use crate::model::{BrokerId, FenceOutcome, SessionId};
@@ -151,7 +152,7 @@ async fn close_session(server: &str, session: SessionId) -> io::Result<FenceOutc
     connect.extend(password(session));
     connect.extend(read_only);
     let number = 1_i32;
-    let mut server = TcpStream::connect(server).await?;
+    let mut server = dial::connect(server).await.map_err(io::Error::other)?;
     let requests =
         [&[0, 0, 0, 45], connect.as_slice(), &[0, 0, 0, 8], &number.to_be_bytes(), &CLOSE_SESSION.to_be_bytes()];
     server.write_all(&requests.concat()).await?;

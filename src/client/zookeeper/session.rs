@@ -26,6 +26,8 @@ use tokio::time::timeout;
 use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 
 use crate::client::connection::connector::Connector;
+use crate::client::connection::dial::as_java_takes;
+use crate::client::connection::parallel::in_parallel;
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, Ensemble, Server};
 use crate::machine::background::spawn_blocking;
@@ -401,6 +403,8 @@ impl ZooKeeperSession {
             }
             // All later releases understand the protocol of 3.4.
             let connector = connector.with_server_version(3, 4, 14);
+            let route = in_parallel(route.split(',').map(|server| as_java_takes(server.to_owned()))).await;
+            let route = Vec::from_iter(route.into_iter().flatten()).join(",");
             match connector.with_fail_eagerly().connect(&route).await {
                 Ok(client) => {
                     let client = self.below_chroot(client).await?;

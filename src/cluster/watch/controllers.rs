@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use crate::client::connection::dial;
 use crate::client::kafka::keep_fenced::FenceKeeper;
 use crate::client::kafka::quorum::{self, Controller, ControllerOutcome, QuorumSeen};
 use crate::config::{ClusterKind, Config};
@@ -284,7 +284,7 @@ pub(crate) async fn returns_to_zookeeper(config: &Config) -> bool {
 /// (`BrokerServer.shutdown`).
 async fn stops_reading_metadata(plan: &Plan) {
     let Some(broker) = plan.service(Role::Kafka) else { return };
-    while TcpStream::connect(&broker.probe_address).await.is_ok() {
+    while dial::connect(&broker.probe_address).await.is_ok() {
         sleep(CHECK_PAUSE / 4).await;
     }
     sleep(CHECK_PAUSE).await;

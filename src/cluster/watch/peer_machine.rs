@@ -8,7 +8,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 
 use crate::client::connection::connector::{Connector, Target};
 use crate::config::{Config, Node};
+use crate::machine::names;
 use crate::model::MachineAnswer;
 
 /// The least time between two lookups of the name of a machine that does not respond.
@@ -108,7 +109,7 @@ impl PeerMachine {
         if state.lookup.as_ref().is_none_or(|(at, lookup)| lookup.is_finished() && at.elapsed() >= LOOKUP_INTERVAL) {
             let (host, shared) = (self.host.trim_matches(['[', ']']).to_owned(), Arc::clone(&self.state));
             let lookup = move || {
-                let found = (host.as_str(), 0).to_socket_addrs().into_iter().flatten().map(|at| at.ip()).collect();
+                let found = names::look_up((host.as_str(), 0)).into_iter().flatten().map(|at| at.ip()).collect();
                 locked(&shared).note_lookup(found);
             };
             let thread = thread::Builder::new().name("lookup".to_owned()).spawn(lookup);
