@@ -29,7 +29,7 @@ pub(crate) mod topic;
 pub(crate) mod watchdog;
 pub(crate) mod znodes;
 
-pub use kafka_node_core::cluster::store::{claims, last_known, presences, succession, tail, topic_settings};
+pub use kafka_node_core::cluster::store::{claims, last_known, origin, presences, succession, tail, topic_settings};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -37,9 +37,10 @@ use crate::model::Presence;
 
 use super::claims::{Claimed, Claims};
 use super::glance::Glance;
+use super::origin::signed_nonce;
 use super::tail::Fold;
-use super::topic_settings::PRESENCE_TOPIC;
 pub(crate) use super::topic_settings::TOPIC;
+use super::topic_settings::{PRESENCE_TOPIC, REPLICAS};
 use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
 use log::Log;
 use online::Online;
@@ -157,7 +158,8 @@ impl Topic {
         let expired = path == TOKEN && age(now, current.at) >= TOKEN_LASTS;
         let (text, answer) = edit(&if expired { Document::default() } else { current.into() })?;
         let Some(text) = text else { return Ok(answer) };
-        let (key, value) = claims.next(path, &identity::nonce().map_err(StoreError::Failed)?, &text);
+        let nonce = signed_nonce(&identity::nonce().map_err(StoreError::Failed)?, leaders.cluster());
+        let (key, value) = claims.next(path, &nonce, &text);
         let (claims, _) = self.documents.append(&leaders, deadline, &key, &value).await?;
         if !claims.is_current(&key) {
             return Err(StoreError::Conflict);

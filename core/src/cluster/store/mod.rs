@@ -3,6 +3,7 @@
 
 pub mod claims;
 pub mod last_known;
+pub mod origin;
 pub mod presences;
 pub mod succession;
 pub mod tail;

@@ -2,6 +2,7 @@
 //!
 //! Effects: reads and writes a Kafka topic; the clock for time limits.
 
+use std::sync::Once;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -11,11 +12,12 @@ use tokio::time::timeout_at;
 use crate::client::connection::parallel::without_laggards;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::{Fetched, KeyValue, Reason};
-use crate::cluster::store::StoreError;
 use crate::cluster::store::tail::{Entry, Fold, Tail};
+use crate::cluster::store::{StoreError, origin};
 use crate::machine::deadline::Deadline;
 
 use super::route::Leaders;
+use super::{PRESENCE_TOPIC, TOPIC};
 
 /// How long the other replicas have after the first one has replied. That one may be a follower that lags.
 const REPLICA_GRACE: Duration = Duration::from_millis(600);
@@ -71,7 +73,9 @@ impl<F: Fold + Clone> Log<F> {
         by: Deadline,
         records: &[(&str, &str)],
     ) -> Result<i64, LogError> {
-        let bytes = |(key, value): &(&str, &str)| (key.as_bytes().to_vec(), value.as_bytes().to_vec());
+        let bytes = |(key, value): &(&str, &str)| {
+            (key.as_bytes().to_vec(), origin::signed_value(key, value, leaders.cluster()).into_bytes())
+        };
         let records: Vec<KeyValue> = records.iter().map(bytes).collect();
         let mut client = leaders.of(self.topic, self.partition)?;
         let offset = match client.produce(self.topic, self.partition, &records, by.left()).await {
@@ -112,7 +116,7 @@ impl<F: Fold + Clone> Log<F> {
         }
         let replies = without_laggards(requests, REPLICA_GRACE, leaders.deadline).await;
         match replies.into_iter().max_by_key(|reply| reply.as_ref().ok().map(|(end, _)| *end)) {
-            Some(reply) => Ok(reply?.1),
+            Some(reply) => Ok(reply?.1.into_iter().map(|entry| admitted(entry, leaders.cluster())).collect()),
             None => Err(leaders.unavailable(self.topic, self.partition, "has no in-sync replica that responds").into()),
         }
     }
@@ -129,7 +133,7 @@ impl<F: Fold + Clone> Log<F> {
         let tail = timeout_at(deadline.into(), self.tail.lock()).await;
         let mut tail = tail.map_err(|_| StoreError::Failed(format!("{} was not read in time", self.topic)))?;
         let mut client = leaders.of(self.topic, self.partition)?;
-        let end = self.catch_up(&mut client, &mut tail, deadline).await?;
+        let end = self.catch_up(&mut client, &mut tail, leaders.cluster(), deadline).await?;
         if tail.offset() < written {
             if Some(end) > written {
                 client.leave_uncompressed(self.topic, deadline.left()).await?;
@@ -141,8 +145,16 @@ impl<F: Fold + Clone> Log<F> {
     }
 
     /// Returns the end of the log. After an error, `tail` keeps what was read.
-    async fn catch_up(&self, client: &mut BrokerClient, tail: &mut Tail<F>, by: Deadline) -> Result<i64, KafkaError> {
+    async fn catch_up(
+        &self,
+        client: &mut BrokerClient,
+        tail: &mut Tail<F>,
+        cluster: Option<&str>,
+        by: Deadline,
+    ) -> Result<i64, KafkaError> {
         let Log { topic, partition, .. } = *self;
+        let entries =
+            |fetched| Vec::from_iter(entries(fetched).into_iter().map(|(at, it)| (at, admitted(it, cluster))));
         let (mut next, mut high_watermark) = (0, i64::MAX);
         if let Some(last) = tail.offset() {
             let records = match client.fetch(topic, partition, last, Duration::ZERO, by.left()).await {
@@ -200,6 +212,21 @@ async fn read_replica(
         records.extend(entries(fetched).into_iter().map(|(_, entry)| entry));
     }
     Ok((next, records))
+}
+
+/// Each process warns once of records from another cluster.
+fn admitted(entry: Entry, cluster: Option<&str>) -> Entry {
+    static WARNING: Once = Once::new();
+    let (entry, other) = origin::admit(entry, cluster);
+    if let Some(other) = other {
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "kafka-node ignores records of the cluster {other:?} in its own topics; exclude {TOPIC} and \
+                 {PRESENCE_TOPIC} from the mirror that copies them"
+            );
+        });
+    }
+    entry
 }
 
 fn entries(fetched: Fetched) -> Vec<(i64, Entry)> {

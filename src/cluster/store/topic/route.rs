@@ -192,6 +192,10 @@ fn pause(brokers: usize, earlier: u32) -> Duration {
 }
 
 impl Leaders<'_> {
+    pub(super) fn cluster(&self) -> Option<&str> {
+        self.metadata.id.as_deref()
+    }
+
     pub(super) fn has_presence_topic(&self) -> bool {
         self.metadata.topics.contains_key(PRESENCE_TOPIC) && trusts_presence_topic(&self.route.config)
     }
@@ -203,6 +207,10 @@ impl Leaders<'_> {
 
     /// A client for the leader of a partition.
     pub(super) fn of(&self, topic: &str, partition: i32) -> Result<BrokerClient, StoreError> {
+        if self.metadata.topics.get(topic).is_some_and(|it| it.partitions.len() == partition as usize && partition > 0)
+        {
+            return Err(StoreError::Refused(format!("{topic} has no partition {partition}: see kafka-node why")));
+        }
         let leader = self.seen(topic, partition).and_then(|it| self.metadata.brokers.get(&it.leader?));
         let address = leader.ok_or_else(|| self.unavailable(topic, partition, "has no leader"))?;
         Ok(self.route.client(&self.connector, address))
