@@ -33,7 +33,7 @@ use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;
 use crate::machine::deadline::{Deadline, poll};
-use crate::model::Presence;
+use crate::model::{Presence, Role};
 
 use super::claims::{Claimed, Claims};
 use super::glance::Glance;
@@ -244,13 +244,15 @@ impl Topic {
         Ok(Registered { brokers: leaders.metadata.brokers.into_keys().collect(), online, lock, cluster_stop })
     }
 
-    /// A topic that does not exist counts as empty.
+    /// A topic that does not exist has no documents. The nodes may run all the same.
     pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
         let leaders = self.route.replicas(Deadline::after(limit)).await?;
         if !has_topic(&leaders)? {
+            let brokers = self.route.config.nodes_with(Role::Kafka).take(REPLICAS).count();
+            let reason = format!("the topic {TOPIC} does not exist yet; it is created when {brokers} brokers run");
             return Ok(Glance {
                 brokers: Vec::new(),
-                presences: Ok(Default::default()),
+                presences: Err(StoreError::Failed(reason)),
                 documents: Ok(BTreeMap::new()),
             });
         }
