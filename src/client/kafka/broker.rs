@@ -49,6 +49,13 @@ pub enum KafkaErrorKind {
     NoConnection(NoConnection),
     #[error("no response within {:.1} s", .0.as_secs_f64())]
     TimedOut(Duration),
+    /// The time limit has ended while the broker made this client wait.
+    #[error(
+        "a quota throttles kafka-node together with other clients; give it a quota of its own: kafka-configs.sh --alter \
+         --user USER --client kafka-node --add-config producer_byte_rate=10000000,consumer_byte_rate=10000000, where USER \
+         is its login or ANONYMOUS"
+    )]
+    Throttled,
     #[error("{0}")]
     Broken(String),
     #[error("invalid reply: {0}")]
@@ -86,7 +93,8 @@ impl KafkaError {
 
     /// Whether the time limit has ended, here or in the broker. The request may still take effect.
     pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self.kind, KafkaErrorKind::TimedOut(_)) || self.is(ResponseError::RequestTimedOut)
+        matches!(self.kind, KafkaErrorKind::TimedOut(_) | KafkaErrorKind::Throttled)
+            || self.is(ResponseError::RequestTimedOut)
     }
 
     /// Whether the broker has refused the request, and would do so again.
@@ -113,6 +121,8 @@ pub struct BrokerClient {
     pub(super) target: Target,
     connection: Option<Connection>,
     correlation: i32,
+    /// The last reply has announced a pause of the connection.
+    is_throttled: bool,
 }
 
 #[derive(Debug)]
@@ -125,7 +135,14 @@ struct Connection {
 impl Connector {
     /// A client for the broker at `address` (`host:port`).
     pub fn client(&self, address: String) -> BrokerClient {
-        BrokerClient { address, connector: self.clone(), target: Target::Any, connection: None, correlation: 0 }
+        BrokerClient {
+            address,
+            connector: self.clone(),
+            target: Target::Any,
+            connection: None,
+            correlation: 0,
+            is_throttled: false,
+        }
     }
 }
 
@@ -172,8 +189,14 @@ impl BrokerClient {
         limit: Duration,
         request: &(impl Encodable + HeaderVersion),
     ) -> Result<A, KafkaError> {
+        let is_throttled = std::mem::take(&mut self.is_throttled);
+        let late = if is_throttled { KafkaErrorKind::Throttled } else { KafkaErrorKind::TimedOut(limit) };
         let answer = tokio::time::timeout(limit, self.exchange(api, request)).await;
-        answer.unwrap_or(Err(KafkaErrorKind::TimedOut(limit))).map_err(|kind| self.error(api, kind))
+        answer.unwrap_or(Err(late)).map_err(|kind| self.error(api, kind))
+    }
+
+    pub(super) fn note_throttle(&mut self, millis: i32) {
+        self.is_throttled = millis > 0;
     }
 
     /// Converts an error code in a reply into an error; code 0 means success.

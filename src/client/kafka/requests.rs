@@ -30,6 +30,7 @@ use kafka_protocol::records::{
     RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
 
+use crate::machine::deadline::Deadline;
 use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::{BrokerId, PartitionSeen};
 
@@ -398,6 +399,7 @@ impl BrokerClient {
         let request = api::ProduceRequest::default();
         let request = request.with_acks(ACKS_ALL).with_timeout_ms(millis(limit)).with_topic_data(vec![data]);
         let answer: api::ProduceResponse = self.call(PRODUCE, limit, &request).await?;
+        self.note_throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let result = result.ok_or_else(|| self.missing(PRODUCE, topic))?;
         self.check_code(PRODUCE, result.error_code, result.error_message.as_ref())?;
@@ -447,7 +449,13 @@ impl BrokerClient {
             .with_session_id(NO_SESSION.0)
             .with_session_epoch(NO_SESSION.1)
             .with_topics(vec![FetchTopic::default().with_topic(topic_name(topic)).with_partitions(wanted)]);
-        let answer: api::FetchResponse = self.call(FETCH, limit, &request).await?;
+        let deadline = Deadline::after(limit);
+        let mut answer: api::FetchResponse = self.call(FETCH, limit, &request).await?;
+        // Beyond a quota the broker replies without any topic, and then reads nothing from this connection for that time.
+        while answer.responses.is_empty() && answer.throttle_time_ms > 0 {
+            self.note_throttle(answer.throttle_time_ms);
+            answer = self.call(FETCH, deadline.left(), &request).await?;
+        }
         self.check_code(FETCH, answer.error_code, None)?;
         let result = answer.responses.first().and_then(|topic| topic.partitions.first());
         let result = result.ok_or_else(|| self.missing(FETCH, topic))?;
