@@ -90,7 +90,7 @@ pub struct EvidenceWatch {
 #[derive(Clone, Debug)]
 struct Suspect {
     row: &'static Row,
-    /// The class that the first line about the trouble names.
+    /// The class that the first line about the trouble names, or the explanation that it gives.
     class: Option<String>,
     /// See [`Evidence::sentence`], and the number of its record.
     sentence: (String, u64),
@@ -338,6 +338,8 @@ struct Row {
     #[serde(default)]
     name_after: Vec<&'static str>,
     #[serde(default)]
+    quote_after: Vec<&'static str>,
+    #[serde(default)]
     partition_after: Vec<&'static str>,
     /// `None` if this trouble never ends a JVM.
     weight: Option<u8>,
@@ -374,6 +376,9 @@ impl Row {
     }
 
     fn class_in(&self, line: &[u8]) -> Option<String> {
+        if let Some(quote) = self.quote_after.iter().find_map(|before| SearchText::new(before).after(line)) {
+            return Some(text(quote.trim_ascii()).trim_end_matches('.').replace(char::is_control, " "));
+        }
         let rest = self.name_after.iter().find_map(|before| SearchText::new(before).after(line))?;
         let name = rest.split(|byte| !byte.is_ascii_alphanumeric() && !b"._$".contains(byte)).next()?;
         (!name.is_empty()).then(|| text(name))

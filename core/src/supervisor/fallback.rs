@@ -220,6 +220,8 @@ impl Supervisor {
         match fallback {
             Fallback::Impossible | Fallback::Probation { .. } | Fallback::Wanted { .. } => {}
             Fallback::Possible { doubted } if blame == Blame::Settings || (blame == Blame::IfRepeated && *doubted) => {
+                let is_quoted = |it: &str| matches!(&*exit, ExitCause::Known { class: Some(quote), .. } if it.trim_end_matches('.').ends_with(quote.as_str()));
+                let sentence = sentence.filter(|it| !is_quoted(it));
                 let sentence = sentence.map(|sentence| format!(" ({sentence})")).unwrap_or_default();
                 *fallback = Fallback::Wanted { cause: format!("{exit}{sentence}") };
             }
