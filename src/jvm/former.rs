@@ -21,17 +21,20 @@ use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts}
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::{in_phase, load_in_phase};
-use crate::machine::node_release::release_text;
+use crate::machine::node_release::{read_release, release_text};
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
-use crate::model::Role;
+use crate::model::{Release, Role, Version};
+use crate::plan::inter_broker::planned;
 use crate::plan::properties::parse;
-use crate::plan::{Plan, ServiceSpec, make};
+use crate::plan::{KafkaInstall, Plan, ServiceSpec, make};
 use crate::security::file::hash;
 use crate::security::providers::provided;
 use crate::supervisor::policy::PROBATION;
 use crate::supervisor::{Change, is_relied_on, may_go_back};
 
 const MODE: u32 = 0o600;
+/// An earlier release cannot read the KRaft metadata that a later one has written (`plan::features::may_change`).
+const READS_LATER_METADATA: (u32, u32) = (3, 6);
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
@@ -117,13 +120,18 @@ impl Record {
 
     /// The plan of these settings, if the JVM of `role` may go back to it from the `configured` one. Blocks.
     pub fn way_back(&self, configured: &Plan, role: Role) -> Option<Plan> {
-        if self.texts == configured.config.origin.texts() {
+        // An upgrade waits for each node before it raises a protocol or a feature, so the data still suits the former release.
+        let is_upgraded = configured.facts.kafka.chosen.is_some() && release(configured) != self.release;
+        if self.texts == configured.config.origin.texts() && !is_upgraded {
             return None;
         }
         let mut config = self.config(&configured.config)?.in_cluster_of(&configured.config, role);
         config.require_secrets().ok()?;
         config.secrets.provided = provided(&config).values;
-        let facts = host::facts(&config, &HostRoot::machine()).ok()?;
+        let facts = match is_upgraded {
+            true => host::facts_of_release(&config, &HostRoot::machine(), self.chosen()).ok()?,
+            false => host::facts(&config, &HostRoot::machine()).ok()?,
+        };
         let (mut former, new) = (make(config, facts), configured.service(role)?);
         let tag = new.environment.iter().filter(|(name, _)| name == NODE_TAG);
         former.services.iter_mut().for_each(|service| service.environment.extend(tag.clone().cloned()));
@@ -134,9 +142,20 @@ impl Record {
         {
             changes.retain(|change| *change != Change::Members);
         }
-        let has_other_release = [&former, configured].into_iter().any(|plan| release(plan) != self.release);
-        changes.extend(has_other_release.then_some(Change::Release));
+        // An upgrade names the protocol that the former release had by default.
+        let [old_protocol, new_protocol] = [&former, configured].map(|plan| planned(plan).map(|run| run.protocol));
+        if self.texts == configured.config.origin.texts() && old_protocol == new_protocol {
+            changes.retain(|change| *change != Change::Release);
+        }
+        let is_other =
+            release(configured) != self.release && !(is_upgraded && has_only_other_jars(&former, configured));
+        changes.extend((is_other || release(&former) != self.release).then_some(Change::Release));
         may_go_back(&changes).then_some(former)
+    }
+
+    /// What an upgrade had chosen for the node; `None` if it ran the release in `[kafka] home`.
+    fn chosen(&self) -> Option<Release> {
+        read_release(self.release.replace(' ', "\n").as_bytes())
     }
 }
 
@@ -170,8 +189,19 @@ pub(crate) fn way_back_lasts(former: &Plan, configured: &Plan, role: Role) -> bo
     // A heap that has been raised would run out even sooner.
     let is_raised = configured.memory.heap(role).bytes > former.memory.heap(role).bytes;
     !is_raised
+        && release(former) == release(configured)
         && former.config.security.phase == configured.config.security.phase
         && !changed.any(|key| is_relied_on(key))
+}
+
+/// Whether `configured` is a later release in the same phase of a migration. A way back of the operator is never undone.
+fn has_only_other_jars(former: &Plan, configured: &Plan) -> bool {
+    let [old, new] = [former, configured].map(|plan| &plan.facts.kafka);
+    let [from, to] = [old, new].map(|install| install.kafka.as_deref().map(Version::of));
+    let migration = |install: &KafkaInstall| install.chosen.as_ref().and_then(|chosen| chosen.migration.clone());
+    let line = from.as_ref().and_then(Version::line);
+    let reads_metadata = !configured.config.uses_controllers() || line >= Some(READS_LATER_METADATA);
+    reads_metadata && from.is_some() && from < to && migration(old) == migration(new)
 }
 
 fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {
@@ -179,11 +209,15 @@ fn changes(former: &ServiceSpec, new: &ServiceSpec) -> Vec<Change> {
         let arguments: Vec<String> = spec.args.iter().map(|arg| arg.text.clone()).collect();
         (spec.program.clone(), arguments, spec.environment.clone())
     };
+    // The first features of a new cluster differ from release to release.
+    let identity = |spec: &ServiceSpec| {
+        Vec::from_iter(spec.identity.iter().filter(|file| !file.path.ends_with("bootstrap.checkpoint")).cloned())
+    };
     let has_other_paths = (&former.directory, former.properties_path()) != (&new.directory, new.properties_path());
     let of_spec = [
         (command(former) != command(new), Change::Setting),
         (former.roles != new.roles, Change::Roles),
-        (former.identity != new.identity, Change::Id),
+        (identity(former) != identity(new), Change::Id),
         (has_other_paths, Change::Directories),
     ];
     let [old, new] = [former, new].map(|spec| BTreeMap::from_iter(properties(spec)));

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
+use crate::jvm::former::Record;
 use crate::machine::background::spawn_blocking;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
@@ -102,7 +103,7 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     };
     let mut answer = CheckAnswer {
         node: config.this_node().name.to_string(),
-        runs: running(config),
+        runs: running(config, &check.kafka),
         ran_kafka_4: offsets_file(config).exists(),
         remarks: report.remarks,
         files: report.files,
@@ -113,15 +114,21 @@ fn answer_for(config: &Config, check: &ReleaseCheck) -> CheckAnswer {
     answer
 }
 
-/// What this node runs now: the release of the JVMs, not that of the next start.
-fn running(config: &Config) -> Release {
-    let migration = chosen_release(config).and_then(|chosen| chosen.migration);
+/// What this node runs now: the release of the JVMs, not that of the next start. After a JVM has gone back, the node has
+/// two releases. It names the one that is not `asked` for, so that it gets a step in either direction.
+fn running(config: &Config, asked: &str) -> Release {
+    let chosen = chosen_release(config);
+    let migration = chosen.as_ref().and_then(|chosen| chosen.migration.clone());
     let mut pids = ask::status(&config.paths.runtime_dir).map(|report| jvms(&report)).unwrap_or_default();
     if migration.as_ref().is_some_and(|migration| migration.bridge.is_some()) {
         pids.retain(|(role, _)| *role == Role::Kafka);
     }
     let installed = || facts(config, &HostRoot::machine()).ok().and_then(|facts| facts.kafka.kafka);
-    let kafka = pids.iter().find_map(|(_, pid)| release_of(*pid)).or_else(installed).unwrap_or_default();
+    let releases = Vec::from_iter(pids.iter().filter_map(|(_, pid)| release_of(*pid)));
+    let has_gone_back = |role| Record::read(&config.paths.state_dir, role).is_some_and(|it| it.failed.is_some());
+    let chosen = chosen.filter(|it| it.bridge().is_none() && Role::ALL.into_iter().any(has_gone_back));
+    let other = chosen.and_then(|chosen| releases.iter().chain([&chosen.kafka]).find(|it| *it != asked).cloned());
+    let kafka = other.or(releases.into_iter().next()).or_else(installed).unwrap_or_default();
     let has_protocol = config.uses_zookeeper() && config.this_node().roles.kafka;
     let protocol = has_protocol.then(|| last_run(config).map(|run| run.protocol).or_else(|| InterBroker::read(&kafka)));
     Release { kafka, protocol: protocol.flatten().map(|protocol| protocol.to_string()), migration }
