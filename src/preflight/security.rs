@@ -9,7 +9,7 @@ use crate::checks::{Finding, Weight, data_directories, identity_file};
 use crate::cluster::preconditions::questions::{Answer, Ask, Question};
 use crate::config::promises::{Cancelled, cancelled};
 use crate::config::security::SecurityPhase;
-use crate::config::{Property, Running};
+use crate::config::{Property, Running, locked_out};
 use crate::jvm::former::Record;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -68,6 +68,17 @@ pub(super) fn promises(case: &Case<'_>) -> Vec<Finding> {
         ));
     }
     findings
+}
+
+/// Refuses to close a listener that a plugin uses. On a node that is secured already, that is only a warning.
+pub(super) fn plugin_clients(case: &Case<'_>) -> Vec<Finding> {
+    let weight = if case.occasion == Occasion::LaterPhase { Weight::Refuse } else { Weight::Warn };
+    let finding = |Property { key, value, place }: &Property| {
+        let text = format!("{place}: {key}={value} names a listener that [security] enabled closes");
+        let remedy = "give that client the secured listener, a login and the trust store, or a TLS listener of its own";
+        Finding::new(weight, "plugin-locked-out", text, remedy)
+    };
+    locked_out::properties(&case.plan.config).into_iter().map(finding).collect()
 }
 
 pub(super) fn mistakes(case: &Case<'_>) -> Vec<Finding> {

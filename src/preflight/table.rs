@@ -59,6 +59,7 @@ pub(super) const TABLE: &[Row] = &[
     then(java::plugins,            &[       Check, Takeover,           Reload, RollReload, Restart, Apply, Leave, LaterPhase]),
     then(java::properties,         &[       Check,                     Reload, RollReload, Restart, Apply, Leave, LaterPhase, Upgrade]),
     then(security::promises,       &[Start, Check, Takeover,           Reload, RollReload, Restart, Apply,        LaterPhase]),
+    then(security::plugin_clients, &[       Check,                                         Restart, Apply,        LaterPhase]),
     then(security::mistakes,       &[       Check,                                         Restart, Apply,        LaterPhase]),
     then(java::unknown_properties, &[       Check,                                         Restart, Apply,        LaterPhase]),
 

@@ -11,6 +11,7 @@ mod from_disk;
 mod loopback;
 mod members;
 mod pages;
+mod plugins;
 mod rejects;
 mod released;
 mod secret_files;

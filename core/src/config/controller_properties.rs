@@ -51,18 +51,14 @@ const PLUGINS: [&str; 5] = [
     "principal.builder.class",
 ];
 
-/// The first words of Kafka's own properties. A property with any other first word belongs to a plugin.
-const KAFKAS_WORDS: &str = "add advertised allow alter auto background broker client compression config connection connections control \
-    controlled controller cordoned create default delegation delete early eligible errors fetch follower group initial inter internal kafka \
-    leader listener listeners log max message metadata metric metrics min node num offset offsets password principal process producer queued \
-    quota remote replica replication request reserved sasl security server share socket ssl super telemetry transaction transactional unclean \
-    unstable zookeeper";
+/// A property that Kafka does not define may be that of a plugin, unless it begins like one of the second list.
+const DEFINED: &str = include_str!("kafka_keys.txt");
+const DEFINED_PREFIXES: [&str; 3] = ["config.providers", "listener.name.", "zookeeper."];
 
 /// Whether controllers get the property `key`. `of_brokers` are the keys of all properties of the brokers.
 pub fn is_shared<'a>(key: &str, mut of_brokers: impl Iterator<Item = &'a str>) -> bool {
-    let first = key.split('.').next().unwrap_or_default();
-    let of_plugin =
-        !KAFKAS_WORDS.split_whitespace().any(|word| word == first) && of_brokers.any(|key| PLUGINS.contains(&key));
+    let is_defined = || DEFINED.lines().any(|it| it == key) || DEFINED_PREFIXES.iter().any(|it| key.starts_with(it));
+    let of_plugin = of_brokers.any(|key| PLUGINS.contains(&key)) && !is_defined();
     let decided = DECIDED.contains(&key) || DECIDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     (decided || of_plugin) && !["log.dir", "log.dirs"].contains(&key)
 }

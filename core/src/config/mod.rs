@@ -17,6 +17,7 @@ mod file;
 mod fingerprint;
 mod invisible;
 mod kind;
+pub mod locked_out;
 pub mod loggers;
 mod loopback;
 mod members;

@@ -103,10 +103,13 @@ fn service_properties(
     let index = index.to_string();
     let of_brokers = &config.kafka.properties;
     let inherits = |key: &str| role == Role::Controller && is_inherited(config, key);
-    let shared = of_brokers.iter().filter(|property| {
+    let is_passed = |property: &&Property| {
         inherits(&property.key)
             || role == Role::Controller && is_shared(&property.key, of_brokers.iter().map(|it| it.key.as_str()))
-    });
+    };
+    let needs_providers = of_brokers.iter().filter(is_passed).any(|property| property.value.contains("${"));
+    let shared =
+        of_brokers.iter().filter(|it| is_passed(it) || (needs_providers && it.key.starts_with("config.providers")));
     let shared = shared.map(|property| (vec!["kafka", "properties", &property.key], property));
     let common = common.iter().map(|property| (vec![role.as_str(), "properties", &property.key], property));
     let of_node = of_node.iter().map(|property| (vec!["node", &index, "properties", &property.key], property));

@@ -35,6 +35,7 @@ const PLACE: &str = "[security] enabled";
 const MAP: &str = "listener.security.protocol.map";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const FIPS_OPTION: &str = "-Dzookeeper.fips-mode=";
+const TIERED_LISTENER: &str = "remote.log.metadata.manager.listener.name";
 const SET_ACL: &str = "zookeeper.set.acl";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -309,12 +310,42 @@ pub(super) fn listeners(security: &SecurityConfig, properties: &mut Vec<Property
         }
     }
     if phase >= Used {
+        if value(properties, TIERED_LISTENER).is_some_and(|name| is_old(name) || name_of(name) == LISTENER) {
+            client_of_tiered_storage(security, properties);
+        }
         let keys = ["inter.broker.listener.name", "security.inter.broker.protocol", "control.plane.listener.name"];
         properties.retain(|it| !(keys.contains(&it.key.as_str()) && is_old(&it.value)));
         if value(properties, keys[1]).is_none() {
             set_default(properties, keys[0], LISTENER);
         }
     }
+}
+
+/// A broker with tiered storage is a client of its own cluster, for the topic `__remote_log_metadata`. Kafka gives that
+/// client only the address and the protocol of a listener (`RemoteLogManager.configureRLMM`).
+fn client_of_tiered_storage(security: &SecurityConfig, properties: &mut Vec<Property>) {
+    properties
+        .iter_mut()
+        .filter(|it| it.key == TIERED_LISTENER && it.value != LISTENER)
+        .for_each(|it| replace(it, LISTENER));
+    let prefix = value(properties, "remote.log.metadata.manager.impl.prefix").unwrap_or("rlmm.config.");
+    let of_clients = format!("{prefix}remote.log.metadata.");
+    let prefix = format!("{of_clients}common.client.");
+    // The operator's protocol would win over that of the listener.
+    properties.retain(|it| !(it.key.starts_with(&of_clients) && it.key.ends_with(".security.protocol")));
+    let is_set = |part: &str| properties.iter().any(|it| it.key.starts_with(&format!("{prefix}{part}")));
+    let mut needed = Vec::new();
+    if !is_set("sasl.") {
+        needed.extend([
+            ("sasl.mechanism".to_owned(), "PLAIN".to_owned()),
+            ("sasl.jaas.config".to_owned(), security.logins()),
+        ]);
+    }
+    if !is_set("ssl.truststore.") {
+        let of_broker = properties.iter().filter(|it| it.key.starts_with("ssl.truststore."));
+        needed.extend(of_broker.map(|it| (it.key.clone(), it.value.clone())));
+    }
+    needed.iter().for_each(|(key, text)| set_default(properties, &format!("{prefix}{key}"), text));
 }
 
 /// Refuses a port that is needed twice, finds the closing ports, and warns if the node does not follow the key yet.

@@ -12,7 +12,8 @@ use crate::model::{Role, Version};
 
 use super::java_flags::{self, JavaSupport, JvmInputs, reasoned};
 use super::{
-    HostFacts, MemoryBudget, Plan, Reasoned, RenderedFile, ServiceSpec, controller, kafka, log4j, memory, zookeeper,
+    HostFacts, MemoryBudget, Plan, Reasoned, RenderedFile, ServiceSpec, controller, kafka, log4j, memory, oauth,
+    zookeeper,
 };
 
 /// Kernels before 4.2 return at most 4096 bytes of a command line, and tools such as `jps` look for the main class in
@@ -172,6 +173,7 @@ fn service(
         let why = "otherwise log4j2 stops logging at SIGTERM, and a clean stop cannot be recognized";
         args.push(reasoned("-Dlog4j.shutdownHookEnabled=false", why));
     }
+    args.extend(oauth::allowed_urls(role, config, facts));
     args.extend([
         logging,
         reasoned("-cp", &class_path.why),

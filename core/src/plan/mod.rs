@@ -19,6 +19,7 @@ pub mod log_dirs;
 pub mod login;
 mod make;
 pub mod memory;
+mod oauth;
 pub mod properties;
 pub mod records;
 pub mod removed;

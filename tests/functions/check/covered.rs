@@ -55,6 +55,7 @@ const ELSEWHERE: &[&str] = &[
     "running-already",
     "log4j-outdated",
     "path-unusable",
+    "plugin-locked-out",
     "probe-port-closed",
     "program-broken",
     "property-managed",

@@ -1,0 +1,84 @@
+//! Plugins keep their properties, their listener and a login.
+
+use std::collections::BTreeMap;
+
+use kafka_node::config::security::SecurityPhase::{self, Closed, Offered, Used};
+use kafka_node::config::{Config, locked_out};
+use kafka_node::machine::chosen_security::in_phase;
+use kafka_node::model::Role;
+use kafka_node::plan::make;
+use kafka_node::plan::properties::parse;
+
+use crate::builder::{facts, read};
+
+const CLUSTER: &str =
+    "node = [{ name = 'a', id = 1 }, { name = 'b', id = 2 }]\ncluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n";
+
+fn config(more: &str, properties: &str) -> Config {
+    read("a", &format!("{CLUSTER}{more}\n[kafka.properties]\n{properties}"))
+}
+
+fn secured(properties: &str, phase: SecurityPhase) -> Config {
+    in_phase(&config("security.enabled = true", properties), phase).expect("valid")
+}
+
+fn rendered(config: Config, role: Role) -> BTreeMap<String, String> {
+    let plan = make(config, facts("17.0.15"));
+    parse(plan.service(role).expect("a JVM").files[0].text.as_bytes()).into_iter().collect()
+}
+
+#[test]
+fn a_controller_gets_each_property_that_only_a_plugin_can_define() {
+    let others =
+        "'client.quota.callback.limit' = 1\n'group.ldap.url' = 'x'\n'num.io.threads' = 3\n'listener.name.a.b' = 1";
+    let has = |properties: &str| {
+        let controller = rendered(config("", properties), Role::Controller);
+        ["client.quota.callback.limit", "group.ldap.url", "num.io.threads", "listener.name.a.b"]
+            .map(|it| controller.contains_key(it))
+    };
+    assert_eq!(has(&format!("{others}\n'client.quota.callback.class' = 'site.Quotas'")), [true, true, false, false]);
+    assert_eq!(has(others), [false; 4]);
+}
+
+#[test]
+fn the_client_of_tiered_storage_moves_to_the_secured_listener_with_the_brokers() {
+    const LISTENER: &str = "remote.log.metadata.manager.listener.name";
+    let client = |key: &str| format!("rlmm.config.remote.log.metadata.common.client.{key}");
+    let broker =
+        |more: &str, phase| rendered(secured(&format!("'{LISTENER}' = 'PLAINTEXT'\n{more}"), phase), Role::Kafka);
+    assert_eq!(broker("", Offered)[LISTENER], "PLAINTEXT");
+    for moved in [Used, Closed].map(|phase| broker("", phase)) {
+        assert_eq!([&moved[LISTENER], &moved[&client("sasl.mechanism")]], ["SASL_SSL", "PLAIN"]);
+        assert_eq!(moved[&client("ssl.truststore.location")], moved["ssl.truststore.location"]);
+    }
+    let protocol = client("security.protocol");
+    assert!(!broker(&format!("'{protocol}' = 'PLAINTEXT'"), Used).contains_key(&protocol));
+    let own_login = broker(&format!("'{}' = 'SCRAM-SHA-512'", client("sasl.mechanism")), Closed);
+    assert!(!own_login.contains_key(&client("sasl.jaas.config")));
+}
+
+#[test]
+fn only_a_client_of_a_closed_listener_is_locked_out() {
+    let properties = "'old.bootstrap.servers' = 'other:9092, b:9092'\n'local.bootstrap.servers' = 'PLAINTEXT://localhost:9092'\n\
+                      'new.bootstrap.servers' = 'a:9094'\n'foreign.bootstrap.servers' = 'other:9092'\n'site.listener.name' = 'PLAINTEXT'";
+    let keys =
+        |phase| Vec::from_iter(locked_out::properties(&secured(properties, phase)).iter().map(|it| it.key.clone()));
+    assert_eq!(keys(Closed), ["local.bootstrap.servers", "old.bootstrap.servers", "site.listener.name"]);
+    assert_eq!(keys(Used), [""; 0]);
+}
+
+#[test]
+fn kafka_4_may_read_the_keys_of_the_login_server() {
+    const OPTION: &str = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=";
+    let allowed = |kafka: &str, more: &str| {
+        let mut facts = facts("17.0.15");
+        facts.kafka.kafka = Some(kafka.to_owned());
+        let plan =
+            make(config(more, "'listener.name.apps.sasl.oauthbearer.jwks.endpoint.url' = 'https://login/keys'"), facts);
+        let args = &plan.service(Role::Kafka).expect("a broker").args;
+        Vec::from_iter(args.iter().filter_map(|it| Some(it.text.strip_prefix(OPTION)?.to_owned())))
+    };
+    assert_eq!(allowed("4.4.0", ""), ["https://login/keys"]);
+    assert_eq!(allowed("3.9.1", ""), [""; 0]);
+    assert_eq!(allowed("4.4.0", &format!("kafka.jvm_options = ['{OPTION}own']")), ["own"]);
+}
