@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::checks::{Finding, stray_partitions};
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::store::last_known::LastPresences;
+use crate::diagnosis::addresses;
 use crate::diagnosis::node::{CLOCK_CODE, others_unknown, presences};
 use crate::diagnosis::standstill::{self, Scope};
 use crate::machine::background::spawn;
@@ -61,6 +62,7 @@ impl<'a> Answer<'a> {
         let own = config.cloned();
         let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
         let mut standstills = standstills(node, report);
+        standstills.extend(config.and_then(addresses::gone));
         let published = published.wait(Deadline::after(PRESENCES_LIMIT)).flatten();
         standstills.extend(published.as_ref().and_then(|it| why_unknown(report, it)).as_deref().map(others_unknown));
         let online = published.and_then(Result::ok).unwrap_or_default().parsed();

@@ -2,6 +2,7 @@
 //!
 //! Absent on purpose: the text for a terminal (`cli`).
 
+pub(crate) mod addresses;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub mod node;

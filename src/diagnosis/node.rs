@@ -71,7 +71,9 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let strays = spawn(move || Vec::from_iter(stray_partitions(&for_thread, Deadline::after(LIMIT))));
     let state_dir = config.paths.state_dir.clone();
     let lowered = spawn(move || Vec::from_iter(recover::min_insync::finding(&state_dir)));
+    let address = running.as_ref().and_then(|_| super::addresses::gone(&config));
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
+    findings.extend(address);
     let losses = plan.clone().map(|plan| spawn(move || member_findings(&plan)));
     // A broker that runs has what the cluster expects of it, or is getting it.
     let runs_broker = running.as_ref().is_some_and(|report| jvms(report).iter().any(|(role, _)| *role == Role::Kafka));

@@ -31,7 +31,7 @@ pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
 }
 
 /// Address and inode of each listening socket on one of `ports`.
-fn listening(root: &HostRoot, ports: &[u16]) -> Vec<(SocketAddr, u64)> {
+pub(crate) fn listening(root: &HostRoot, ports: &[u16]) -> Vec<(SocketAddr, u64)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|table| fs::read(root.at(table)).ok());
     let mut sockets: Vec<_> = tables.flat_map(|bytes| sockets(&bytes, LISTEN)).collect();
     sockets.retain(|(address, _)| ports.contains(&address.port()));

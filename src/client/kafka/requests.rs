@@ -219,6 +219,20 @@ impl BrokerClient {
     }
 
     pub async fn create_topic(&mut self, topic: &NewTopic<'_>, limit: Duration) -> Result<(), KafkaError> {
+        self.request_topic(topic, false, limit).await
+    }
+
+    /// Whether Kafka would create the topic.
+    pub(crate) async fn judge_topic(&mut self, topic: &NewTopic<'_>, limit: Duration) -> Result<(), KafkaError> {
+        self.request_topic(topic, true, limit).await
+    }
+
+    async fn request_topic(
+        &mut self,
+        topic: &NewTopic<'_>,
+        only_judge: bool,
+        limit: Duration,
+    ) -> Result<(), KafkaError> {
         let configs = topic.configs.iter().map(|(name, value)| {
             let value = Some(StrBytes::from_string((*value).to_owned()));
             CreatableTopicConfig::default().with_name(StrBytes::from_static_str(name)).with_value(value)
@@ -229,6 +243,7 @@ impl BrokerClient {
             .with_replication_factor(topic.replicas)
             .with_configs(configs.collect());
         let request = api::CreateTopicsRequest::default().with_topics(vec![creatable]).with_timeout_ms(millis(limit));
+        let request = request.with_validate_only(only_judge);
         let answer: api::CreateTopicsResponse = self.call(CREATE_TOPICS, limit, &request).await?;
         let result = answer.topics.first().ok_or_else(|| self.missing(CREATE_TOPICS, topic.name))?;
         self.check_code(CREATE_TOPICS, result.error_code, result.error_message.as_ref())

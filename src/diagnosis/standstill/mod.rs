@@ -3,6 +3,7 @@
 //!
 //! Effects: queries the brokers, and through `retention` reads the log directories.
 
+mod own_topics;
 mod replicas;
 mod retention;
 mod transactions;
@@ -36,7 +37,7 @@ pub(crate) enum Scope {
     /// Replicas that do not catch up, and so hold back a stop.
     Replicas,
     Transactions,
-    /// Both, and partitions of this node that the retention cannot shorten.
+    /// Both, kafka-node's own topics, and partitions of this node that the retention cannot shorten.
     All,
 }
 
@@ -66,10 +67,11 @@ pub(crate) async fn find(config: &Config, scope: Scope) -> Vec<Finding> {
 
 /// If a broker is slow, this returns what is known when the `patience` ends.
 async fn find_all(cluster: &Cluster<'_>, patience: Deadline) -> Vec<Finding> {
-    let mut found: [Vec<Finding>; 3] = Default::default();
-    let [of_replicas, of_transactions, of_retention] = &mut found;
+    let mut found: [Vec<Finding>; 4] = Default::default();
+    let [of_own_topics, of_replicas, of_transactions, of_retention] = &mut found;
     let search = async {
         tokio::join!(
+            async { *of_own_topics = own_topics::findings(cluster).await },
             async { *of_replicas = replicas::findings(cluster).await },
             async { *of_transactions = transactions::findings(cluster).await },
             async { *of_retention = retention::findings(cluster).await }

@@ -7,6 +7,7 @@ use crate::codes::of_check;
 
 /// Codes that only the command itself reports, and those of `versions` and `security`, which have their own tests.
 const ELSEWHERE: &[&str] = &[
+    "address-gone",
     "anonymous-super-user",
     "authority-not-loaded",
     "authorizer-needs-zookeeper",
@@ -54,6 +55,8 @@ const ELSEWHERE: &[&str] = &[
     "plugin-class-missing",
     "running-already",
     "log4j-outdated",
+    "own-topic-refused",
+    "own-topic-shape",
     "path-unusable",
     "plugin-locked-out",
     "probe-port-closed",

@@ -19,6 +19,7 @@ mod last_release;
 mod loopback;
 mod losses;
 mod migration;
+mod plugins;
 mod power_cuts;
 mod recovery;
 mod refused;
