@@ -7,6 +7,7 @@ mod install;
 mod network;
 mod power;
 mod scenarios;
+mod vm;
 mod witness;
 
 use std::path::PathBuf;
@@ -17,7 +18,7 @@ use clap::{Args, Subcommand};
 
 use crate::package::Family;
 use crate::task::{Task, name, seconds};
-use crate::{cargo, files, process};
+use crate::{cargo, fetch, files, process};
 use bed::{Bed, BedOptions};
 pub use bed::{Kafka, NODES, Settings, Suite};
 use install::Source;
@@ -221,6 +222,9 @@ fn test(bed: &Bed<'_>, scenarios: &[Scenario], keep: bool) -> Result<()> {
 
 /// Creates what is missing and boots all nodes.
 fn up(bed: &Bed<'_>) -> Result<()> {
+    if bed.settings.vm {
+        fetch::programs(bed.task, &vm::PROGRAMS, "the emulated node needs them")?;
+    }
     install::root(bed)?;
     let begun = Instant::now();
     files::make_dir(bed.share())?;

@@ -89,6 +89,7 @@ pub fn all() -> Result<Vec<Part>> {
     parts.extend(on_bed("zookeeper", Family::Deb, zookeeper, &with_zookeeper)?);
     parts.extend(on_bed("kraft", Family::Rpm, kraft, &KRAFT)?);
     parts.extend(on_bed("combined", Family::Rpm, combined, &COMBINED)?);
+    parts.extend(on_bed("vm", Family::Deb, Settings { vm: true, ..default }, &[])?);
     Ok(parts)
 }
 
@@ -101,7 +102,7 @@ pub fn check_names(parts: &[Part], names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The parts `KIND-1`, `KIND-2`, .. with the named scenarios.
+/// The parts `KIND-1`, `KIND-2`, .. with the named scenarios, or with all that fit if none is named.
 fn on_bed(kind: &str, family: Family, settings: Settings, names: &[&str]) -> Result<Vec<Part>> {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut groups: Vec<Vec<Scenario>> = Vec::new();

@@ -102,6 +102,9 @@ pub struct BedOptions {
     /// The systemd version that the unit is made for
     #[arg(long, value_enum, default_value = "231")]
     unit: UnitFor,
+    /// Emulate the third node with qemu
+    #[arg(long)]
+    vm: bool,
 }
 
 impl BedOptions {
@@ -111,7 +114,7 @@ impl BedOptions {
     }
 
     fn settings_on(&self, host: Layout) -> Result<Settings> {
-        let Self { root, cgroup, kafka, separate, static_quorum, unit } = *self;
+        let Self { root, cgroup, kafka, separate, static_quorum, unit, vm } = *self;
         let usual = Settings::on(host, kafka, NODES);
         ensure!(
             usual.is_kraft() || !(separate || static_quorum),
@@ -125,7 +128,7 @@ impl BedOptions {
         let cgroup = cgroup.unwrap_or(usual.cgroup);
         ensure!(host == Layout::Hybrid || cgroup == host, "this machine allows only --cgroup {}", name(&host));
         let (combined, dynamic) = (usual.combined && !separate, usual.dynamic && !static_quorum);
-        Ok(Settings { root, cgroup, combined, dynamic, unit, ..usual })
+        Ok(Settings { root, cgroup, combined, dynamic, unit, vm, ..usual })
     }
 }
 
@@ -140,15 +143,18 @@ pub struct Settings {
     /// The controllers have a dynamic quorum.
     pub dynamic: bool,
     pub unit: UnitFor,
+    /// The third node is an emulated machine.
+    pub vm: bool,
     /// The number of nodes, numbered from 1. 0 if the bed does not exist.
     pub nodes: u8,
 }
 
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settings { root, cgroup, kafka, combined, dynamic, unit, nodes } = self;
+        let Settings { root, cgroup, kafka, combined, dynamic, unit, vm, nodes } = self;
         write!(f, "{} {} {} {} {nodes}", name(root), name(cgroup), name(kafka), name(unit))?;
-        write!(f, "{}{}", if *combined { " combined" } else { "" }, if *dynamic { " dynamic" } else { "" })
+        let flags = [(combined, "combined"), (dynamic, "dynamic"), (vm, "vm")];
+        flags.iter().filter(|(is_set, _)| **is_set).try_for_each(|(_, flag)| write!(f, " {flag}"))
     }
 }
 
@@ -166,7 +172,16 @@ impl Settings {
             (Layout::Hybrid, Kafka::Four) => Layout::Unified,
         };
         let is_kraft = kafka != Kafka::Two;
-        Self { root: Suite::Bookworm, cgroup, kafka, combined: is_kraft, dynamic: is_kraft, unit: UnitFor::New, nodes }
+        Self {
+            root: Suite::Bookworm,
+            cgroup,
+            kafka,
+            combined: is_kraft,
+            dynamic: is_kraft,
+            unit: UnitFor::New,
+            vm: false,
+            nodes,
+        }
     }
 
     pub fn is_kraft(&self) -> bool {
@@ -180,8 +195,8 @@ impl Settings {
         let kafka = ValueEnum::from_str(words.next()?, false).ok()?;
         let unit = ValueEnum::from_str(words.next()?, false).ok()?;
         let nodes = words.next()?.parse().ok()?;
-        let [combined, dynamic] = ["combined", "dynamic"].map(|flag| words.clone().any(|word| word == flag));
-        Some(Self { root, cgroup, kafka, combined, dynamic, unit, nodes })
+        let [combined, dynamic, vm] = ["combined", "dynamic", "vm"].map(|flag| words.clone().any(|word| word == flag));
+        Some(Self { root, cgroup, kafka, combined, dynamic, unit, vm, nodes })
     }
 }
 
@@ -267,7 +282,7 @@ impl<'a> Bed<'a> {
     /// The root file system that all nodes share read-only. Its name has the number of its packages, so a new
     /// package makes a new root.
     pub fn root(&self) -> PathBuf {
-        let packages = super::install::INCLUDE.split(',').count();
+        let packages = super::install::packages(&self.settings).split(',').count();
         self.task.cache.join(format!("testbed/roots/{}-{packages}", name(&self.settings.root)))
     }
 
@@ -375,17 +390,27 @@ impl Node<'_> {
         Some(ProcessId { pid: pid.parse().ok()?, start: start.parse().ok()? }).filter(|noted| noted.alive())
     }
 
-    fn enter(&self, mut command: Command, words: &[&str]) -> Result<Command> {
+    fn enter(&self, mut command: Command, user: &str, words: &[&str]) -> Result<Command> {
         let leader = self.leader()?;
+        if self.is_vm() {
+            self.login(&mut command, user, words);
+            return Ok(command);
+        }
+        ensure!(user == "root", "{user} cannot log in to {self}, which is a container");
         command.arg(self.bed.script("enter.sh")).arg(self.dir().join("cgroups")).arg(leader.to_string()).args(words);
         Ok(command)
     }
 
     /// Runs a command in the node. The caller checks the exit status.
     pub fn run(&self, limit: Duration, words: &[&str]) -> Result<CommandOutput> {
-        let mut command = Command::new("timeout");
+        self.run_as("root", limit, words)
+    }
+
+    /// The same as another user, which only the emulated node allows.
+    pub fn run_as(&self, user: &str, limit: Duration, words: &[&str]) -> Result<CommandOutput> {
+        let (mut command, limit) = (Command::new("timeout"), self.stretched(limit));
         command.args(["--kill-after=2", &format!("{}", limit.as_secs_f64().max(0.1))]).arg("sh");
-        process::capture(&mut self.enter(command, words)?)
+        process::capture(&mut self.enter(command, user, words)?)
     }
 
     /// Runs a command that must succeed, and returns its stdout.
@@ -399,7 +424,7 @@ impl Node<'_> {
     /// Replaces this process with the command, which inherits stdin, stdout and stderr. Returns only on failure.
     pub fn exec(&self, words: &[String]) -> Result<()> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        Err(self.enter(Command::new("sh"), &words)?.exec()).context("enter the node")
+        Err(self.enter(Command::new("sh"), "root", &words)?.exec()).context("enter the node")
     }
 
     /// Runs a shell command line that finishes quickly, and returns its output.
@@ -623,6 +648,7 @@ mod tests {
                 combined: true,
                 dynamic: true,
                 unit: UnitFor::Old,
+                vm: true,
                 nodes: 1,
             },
             Settings { combined: false, ..Settings::of(Kafka::Three, 3) },

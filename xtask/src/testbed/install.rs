@@ -10,7 +10,8 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use nix::unistd::Uid;
 
-use super::bed::{Bed, Kafka, MOST_NODES, NODES, Node, Suite};
+use super::bed::{Bed, Kafka, MOST_NODES, NODES, Node, Settings, Suite};
+use super::vm;
 use crate::cargo;
 use crate::cluster::CLUSTER_ID;
 use crate::fetch::{self, Program, RPMBUILD};
@@ -23,7 +24,7 @@ use crate::task::{Task, name, seconds};
 const STEPS: Duration = Duration::from_secs(240);
 const SERVE: Duration = Duration::from_secs(240);
 /// The packages in the root file system, in addition to Debian's essential packages and Java.
-pub const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,\
+const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,\
                            passwd,tar,gzip,curl,man-db,ufw,python3,python3-apt";
 /// The programs that create a bed.
 const PROGRAMS: [Program; 6] = [
@@ -103,6 +104,11 @@ pub fn prepare(task: &Task) -> Result<()> {
     fetch::programs(task, &PROGRAMS, "the test bed needs them")
 }
 
+/// The packages of a bed's root file system, except Java.
+pub fn packages(settings: &Settings) -> String {
+    if settings.vm { format!("{INCLUDE},{}", vm::INCLUDE) } else { INCLUDE.to_owned() }
+}
+
 /// Creates the root file system of a bed, unless it is in the cache.
 pub fn root(bed: &Bed<'_>) -> Result<()> {
     let (task, suite, root) = (bed.task, bed.settings.root, bed.root());
@@ -119,7 +125,7 @@ pub fn root(bed: &Bed<'_>) -> Result<()> {
         };
         let mut command = Command::new("mmdebstrap");
         command.args(["--mode=root", "--variant=minbase", "--aptopt=Acquire::Check-Valid-Until \"false\""]);
-        command.arg(format!("--include={INCLUDE},{java}"));
+        command.arg(format!("--include={},{java}", packages(&bed.settings)));
         let settings = process::output(Command::new("apt-config").arg("dump")).unwrap_or_default();
         for proxy in settings.lines().filter(|line| line.starts_with("Acquire::http") && line.contains("roxy ")) {
             command.arg(format!("--aptopt={}", proxy.trim_end_matches(';')));
@@ -166,7 +172,8 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
         Some(_) => share_file(bed, &bed.program).map(|_| ())?,
         None => files::copy(&bed.program, bed.share().join("kafka-node"))?,
     }
-    share_file(bed, &bed.script("install.sh")).map(|_| ())
+    share_file(bed, &bed.script("install.sh"))?;
+    bed.nodes().filter(Node::is_vm).try_for_each(|node| node.copy_share())
 }
 
 /// Puts these releases into the shared directory, laid out like Apache's server.
@@ -201,10 +208,14 @@ fn configuration(bed: &Bed<'_>) -> Result<String> {
     let member = if bed.settings.combined { "combined = true\n" } else { MEMBER };
     let dynamic = if bed.settings.dynamic { "quorum = \"dynamic\"\n" } else { "" };
     let is_that_of_init = bed.settings.kafka == Kafka::Four && bed.settings.combined && bed.settings.nodes >= NODES;
-    let properties = if is_that_of_init { "\n[kafka.properties]\nmin.insync.replicas = 2\n" } else { "" };
-    let heaps = format!("\n[{quorum}]\n{member}{dynamic}{properties}{HEAPS}");
+    let minimum = if is_that_of_init { "min.insync.replicas = 2\n" } else { "" };
+    let [third_node, timeouts, levels] =
+        if bed.settings.vm { [vm::NODE_SETTINGS, vm::PROPERTIES, vm::LOG_LEVELS] } else { [""; 3] };
+    let header = if is_that_of_init || bed.settings.vm { "\n[kafka.properties]\n" } else { "" };
+    let heaps = format!("\n[{quorum}]\n{member}{dynamic}{header}{minimum}{timeouts}{levels}{HEAPS}");
     if bed.settings.nodes == NODES {
-        return Ok(files::read(bed.task.root.join(format!("config/{file}.toml")))? + &heaps);
+        // The file ends with the table of the third node.
+        return Ok(files::read(bed.task.root.join(format!("config/{file}.toml")))? + third_node + &heaps);
     }
     let nodes = bed.nodes().map(|node| format!("\n[[node]]\nname = \"{node}\"\nid = {}\n", node.number));
     let id = if bed.settings.is_kraft() { format!("id = \"{CLUSTER_ID}\"\n") } else { String::new() };
@@ -219,7 +230,9 @@ pub fn steps(node: Node<'_>) -> Result<()> {
 /// Enables and starts the unit. systemctl returns when the node is ready, which needs a quorum, so start all nodes at
 /// about the same time.
 pub fn enable(node: Node<'_>) -> Result<()> {
-    node.run_checked(SERVE, &["systemctl", "enable", "--now", "kafka-node"]).map(|_| ())
+    // A new quorum waits for the emulated node too.
+    let limit = node.bed.node(NODES).stretched(SERVE);
+    node.run_checked(limit, &["systemctl", "enable", "--now", "kafka-node"]).map(|_| ())
 }
 
 /// Installs and starts kafka-node in all nodes in parallel. Returns the time of both steps as text.

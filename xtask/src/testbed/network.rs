@@ -32,6 +32,13 @@ pub fn create(bed: &Bed<'_>) -> Result<()> {
     }
     for node in bed.nodes() {
         let (own, port) = (node.slug(), node.port());
+        if node.is_vm() {
+            if ip(&["-n", &switch, "link", "show", "dev", &port]).is_err() {
+                ip(&["-n", &switch, "tuntap", "add", &port, "mode", "tap"])?;
+            }
+            ip(&["-n", &switch, "link", "set", &port, "master", "br0", "up"])?;
+            continue;
+        }
         let shown = ip(&["-n", &own, "addr", "show", "dev", "eth0", "up"]).unwrap_or_default();
         if shown.contains(&format!("{}/", node.address())) {
             continue;
@@ -90,7 +97,7 @@ pub fn heal(bed: &Bed<'_>) -> Result<()> {
 pub fn status(bed: &Bed<'_>) -> String {
     let cuts = nft(bed, &["list", "table", "bridge", TABLE]).unwrap_or_default();
     let cuts = cuts.lines().filter(|line| line.contains("drop")).map(|line| format!("cut: {}\n", line.trim()));
-    let ports = ip(&["-n", &bed.switch(), "-br", "link", "show", "type", "veth"]).unwrap_or_default();
+    let ports = ip(&["-n", &bed.switch(), "-br", "link", "show", "master", "br0"]).unwrap_or_default();
     cuts.collect::<String>() + &ports
 }
 

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use nix::sys::signal::Signal;
 
 use super::bed::{Bed, MOST_NODES, Node};
-use super::{cgroup, network};
+use super::{cgroup, network, vm};
 use crate::files;
 use crate::process;
 use crate::task::{POLL, name, sleep, wait_until};
@@ -28,7 +28,7 @@ const RELEASE: Duration = Duration::from_secs(20);
 /// Units that only take time in a node without internet access, or that no test needs.
 const MASKED: &str = "systemd-resolved.service systemd-networkd.service systemd-timesyncd.service \
                       apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer fstrim.timer \
-                      dpkg-db-backup.timer getty.target console-getty.service nftables.service";
+                      dpkg-db-backup.timer e2scrub_reap.service getty.target console-getty.service nftables.service";
 
 pub fn all_on(bed: &Bed<'_>) -> Result<()> {
     bed.on_all_nodes(|node| node.on())
@@ -39,8 +39,11 @@ impl Node<'_> {
         self.noted("machine.pid").is_some()
     }
 
-    /// The PID 1 of the node, as this machine sees it.
+    /// The PID 1 of the node, as this machine sees it; or the qemu of the emulated node. Each boot has another one.
     pub fn leader(&self) -> Result<u32> {
+        if self.is_vm() {
+            return self.noted("qemu.pid").map(|qemu| qemu.pid).with_context(|| format!("{self} is off"));
+        }
         let nspawn = self.noted("nspawn.pid").map(|nspawn| nspawn.pid);
         let children = process::all().into_iter().filter(|stat| Some(stat.parent) == nspawn);
         let leader = children.map(|stat| stat.id.pid).find(|pid| {
@@ -57,6 +60,7 @@ impl Node<'_> {
 
     /// Boots a node in which system calls newer than Linux 3.10 fail with ENOSYS.
     pub fn on_with_old_kernel(self) -> Result<()> {
+        ensure!(!self.is_vm(), "{self} has a kernel of its own");
         let filter = self.bed.dir.join("k310");
         let mut command = Command::new("cc");
         command.args(["-O2", "-static", "-o"]).arg(&filter).arg(self.bed.script("k310.c"));
@@ -75,10 +79,13 @@ impl Node<'_> {
         self.await_released_disk()?;
         network::plug(self, true)?;
         let (bed, dir) = (self.bed, self.dir());
+        let script = bed.script(if self.is_vm() { "vm.sh" } else { "machine.sh" });
         let mut command = Command::new("setsid");
-        command.args(["--fork", "unshare", "--mount", "--propagation", "slave", "sh"]).arg(bed.script("machine.sh"));
+        command.args(["--fork", "unshare", "--mount", "--propagation", "slave", "sh"]).arg(script);
         command.env("BED_NODE", &dir).env("BED_ROOT", bed.root()).env("BED_SHARE", bed.share());
         command.env("BED_CGROUP", name(&bed.settings.cgroup)).env("BED_HOST", self.to_string());
+        command.env("BED_SWITCH", bed.switch()).env("BED_PORT", self.port());
+        command.env("BED_CLOCK_LAG", vm::CLOCK_LAG.as_secs().to_string());
         command.env("BED_NETNS", self.slug()).env("BED_FIRST", first).current_dir("/");
         process::wait(&mut process::spawn_into(&mut command, files::append(dir.join("machine.log"))?)?)?;
         self.booted(BOOT).map_err(|failure| anyhow!("{failure:#}\n{}", self.diagnostics()))
@@ -147,7 +154,9 @@ impl Node<'_> {
         let dead = network::plug(self, false);
         let mut xfs = Command::new("nsenter");
         xfs.args(["--target", &machine.pid.to_string(), "--mount", "xfs_io", "-x", "-c", "shutdown"]);
-        let lost = process::run_logged(xfs.arg(self.dir().join("disk")), &self.dir().join("disk.log"));
+        xfs.arg(self.dir().join("disk"));
+        // The page cache of the emulated node ends with qemu.
+        let lost = if self.is_vm() { Ok(()) } else { process::run_logged(&mut xfs, &self.dir().join("disk.log")) };
         for pid in cgroup::processes(self) {
             // The processes get SIGKILL while they are frozen, so none of them executes another instruction.
             process::signal(pid, Signal::SIGKILL);
@@ -158,7 +167,7 @@ impl Node<'_> {
 
     /// Waits until systemd accepts commands. Units that wait for other nodes may still be starting.
     fn booted(&self, limit: Duration) -> Result<()> {
-        wait_until(Instant::now() + limit, &format!("{self} to boot"), || {
+        wait_until(Instant::now() + self.stretched(limit), &format!("{self} to boot"), || {
             let answer = self.run(Duration::from_secs(10), &["systemctl", "is-active", "basic.target"])?;
             ensure!(answer.out.trim() == "active", "basic.target is {:?}", answer.summary());
             Ok(())
@@ -175,7 +184,7 @@ impl Node<'_> {
     fn clean_up(self) -> Result<()> {
         cgroup::remove(self)?;
         // The node may have removed these files when it stopped.
-        ["machine.pid", "nspawn.pid"].iter().try_for_each(|file| files::remove(self.dir().join(file)))
+        ["machine.pid", "nspawn.pid", "qemu.pid"].iter().try_for_each(|file| files::remove(self.dir().join(file)))
     }
 
     /// Creates the disk with the files that differ between nodes. An existing disk stays as it is.
@@ -189,7 +198,11 @@ impl Node<'_> {
         files::make_dir(&point)?;
         self.unmount_disk()?;
         files::create(&fresh)?.set_len(SIZE)?;
-        process::run_logged(Command::new("mkfs.xfs").args(["-q", "-f"]).arg(&fresh), &log)?;
+        if self.is_vm() {
+            self.format_vm_disks(&fresh, SIZE)?;
+        } else {
+            process::run_logged(Command::new("mkfs.xfs").args(["-q", "-f"]).arg(&fresh), &log)?;
+        }
         process::run_logged(Command::new("mount").args(["-o", "loop"]).arg(&fresh).arg(&point), &log)?;
         let filled = self.fill_disk(&point);
         process::run_logged(Command::new("umount").arg(&point), &log)?;
@@ -218,7 +231,8 @@ impl Node<'_> {
     }
 
     fn fill_disk(&self, disk: &Path) -> Result<()> {
-        let up = disk.join("up");
+        // A container has an overlay over the shared root, and the emulated node a copy of it.
+        let up = if self.is_vm() { disk.to_owned() } else { disk.join("up") };
         let etc = up.join("etc");
         for dir in [etc.join("systemd/system"), up.join("var/log/journal"), disk.join("work"), disk.join("data")] {
             files::make_dir(dir)?;
@@ -234,6 +248,6 @@ impl Node<'_> {
         for unit in MASKED.split(' ') {
             symlink("/dev/null", etc.join("systemd/system").join(unit)).with_context(|| format!("mask {unit}"))?;
         }
-        Ok(())
+        if self.is_vm() { self.configure_vm(&etc) } else { Ok(()) }
     }
 }

@@ -17,6 +17,7 @@ mod secure;
 mod short;
 mod takeover;
 mod unit;
+mod vm;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -47,7 +48,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 49] = [
+const ALL: [Scenario; 53] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -95,6 +96,10 @@ const ALL: [Scenario; 49] = [
     ("readme", 900, readme::kraft),
     ("readme-zookeeper", 2400, readme::zookeeper),
     ("ansible", 2400, ansible::role),
+    ("vm-reboot-held", 900, vm::reboot_held),
+    ("vm-stop-now", 900, vm::stop_now),
+    ("vm-roll-reboot", 900, vm::roll_reboot),
+    ("vm-power-button", 900, vm::power_button),
     ("upgrade", 420, package::upgrade),
     ("remove", 300, package::remove),
 ];
@@ -127,6 +132,8 @@ fn left_out(name: &str, package: Option<Family>, settings: &Settings) -> Option<
     let Settings { kafka, combined, dynamic, .. } = *settings;
     let needs_zookeeper = name.starts_with("takeover") || name.starts_with("migrate") || name == "controller-cut-off";
     match name {
+        _ if name.starts_with("vm-") => (!settings.vm).then_some("needs --vm"),
+        _ if settings.vm => Some("needs three containers"),
         "upgrade" | "remove" if package.is_none() => Some("needs a package"),
         "ansible" if package != Some(Family::Deb) => Some("needs a .deb"),
         "readme" | "readme-zookeeper" if package == Some(Family::Rpm) => Some("needs a .deb or --by-hand"),
@@ -358,7 +365,7 @@ mod tests {
         assert_eq!(found, ["crash", "replace-disk", "takeover-combined"]);
         assert!(chosen(&names, None, &kraft).unwrap_err().to_string().ends_with("it needs combined nodes"));
         for (package, settings, missing) in
-            [(deb, zookeeper, 2), (rpm, zookeeper, 5), (None, zookeeper, 5), (rpm, kraft, 17), (rpm, combined, 16)]
+            [(deb, zookeeper, 6), (rpm, zookeeper, 9), (None, zookeeper, 9), (rpm, kraft, 21), (rpm, combined, 20)]
         {
             assert_eq!(chosen(&[], package, &settings)?.len(), ALL.len() - missing, "{package:?} {settings}");
         }

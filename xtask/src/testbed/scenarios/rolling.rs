@@ -25,18 +25,26 @@ const STOP: Duration = Duration::from_secs(30);
 /// `kafka-node roll reboot`, started on one node: every node reboots once, one after the other, and clients lose no
 /// record.
 pub fn roll_reboot(bed: &Bed<'_>) -> Result<String> {
-    let boots = |node: Node<'_>| Ok(node.shell("journalctl --list-boots --quiet | wc -l")?.parse::<u32>()?);
-    let before: Vec<u32> = bed.nodes().map(boots).collect::<Result<_>>()?;
+    let before = boots(bed)?;
     let load = bed.clients(PLAIN)?;
     let since = now();
     let cost = bed.finish_load(load, roll(bed, "reboot"))?;
-    for (node, before) in bed.nodes().zip(before) {
-        let after = boots(node)?;
-        ensure!(after == before + 1, "{node} should have booted once: {before} boots before, {after} after");
-        node.clean_end()?;
-    }
+    each_rebooted_once(bed, &before)?;
     let fewest = fewest_live(bed, since)?;
     Ok(format!("{}, {cost}; at least {fewest} brokers at any time", seconds(cost.took)))
+}
+
+/// How often each node has booted.
+pub fn boots(bed: &Bed<'_>) -> Result<Vec<u32>> {
+    bed.nodes().map(|node| Ok(node.shell("journalctl --list-boots --quiet | wc -l")?.parse()?)).collect()
+}
+
+/// Fails unless each node has stopped cleanly and booted once, since [`boots`] returned `before`.
+pub fn each_rebooted_once(bed: &Bed<'_>, before: &[u32]) -> Result<()> {
+    bed.nodes().zip(before).zip(boots(bed)?).try_for_each(|((node, before), after)| {
+        ensure!(after == before + 1, "{node} should have booted once: {before} boots before, {after} after");
+        node.clean_end()
+    })
 }
 
 /// Starts a rolling reboot or restart, and waits until it has ended.
