@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use tokio::net::unix::pipe;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
 use crate::logs::entries::Journal;
 use crate::logs::{
     EvidenceWatch, Framer, Lines, LogRecord, Losses, QUIET, RecordHandler, ReportedTrouble, StartupWatch, Step,
@@ -146,7 +147,8 @@ struct OutputParser {
 
 impl RecordHandler for Reader {
     fn record(&mut self, record: &LogRecord<'_>) {
-        if let Some(partition) = self.truncations.record(record) {
+        // The presences are not synced, and nobody misses an old one.
+        if let Some(partition) = self.truncations.record(record).filter(|(topic, _)| topic != PRESENCE_TOPIC) {
             self.losses.report(LossKind::Truncated, vec![partition]);
         }
         if record.priority != Priority::Debug || !self.notes_connection(record.message) {
