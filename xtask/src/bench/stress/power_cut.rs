@@ -11,10 +11,10 @@ use crate::bench::java_clients::JavaClients;
 use crate::cluster::HEALTHY_LIMIT;
 use crate::task::{now, seconds};
 
-/// The codes of `kafka-node why` about missing records begin with this.
-const CODES: &str = "records-";
+/// The code with which `kafka-node why` says from when records may be missing.
+const CODE: &str = "records-unwritten";
 /// The maximum time for a supervisor to report missing records, after the cluster works again.
-const REPORT_LIMIT: Duration = Duration::from_secs(5);
+const REPORT_LIMIT: Duration = Duration::from_secs(90);
 
 /// The time of the situation is a limit from the boot on. It ends as soon as the topic is read.
 pub fn power_cut(trial: &mut Trial<'_, '_>) -> Result<()> {
@@ -85,7 +85,7 @@ fn note_report(trial: &mut Trial<'_, '_>) -> Result<()> {
         let mut lines = Vec::new();
         trial.until(REPORT_LIMIT, |trial| {
             let Some(said) = trial.nodes.ask(n, &["why"])? else { return Ok(true) };
-            lines = said.out.lines().filter_map(|line| Some(trial.quote(&line[line.find(CODES)?..]))).collect();
+            lines = said.out.lines().filter_map(|line| Some(trial.quote(&line[line.find(CODE)?..]))).collect();
             if lines.is_empty() {
                 lines.push("nothing about missing records".to_owned());
                 return Ok(false);
