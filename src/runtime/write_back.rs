@@ -50,15 +50,11 @@ impl WriteBackWatch {
     /// Starts or ends the child. `broker` is the configuration of the broker that runs.
     pub(super) fn follow(&mut self, broker: Option<&Config>, offline: &[PathBuf], has_slow_disk: bool) {
         self.mode = broker.map(Mode::of_broker);
-        if broker.is_none() {
-            lock(&self.risk).forget_write_error();
-        }
+        let online = broker.iter().flat_map(|config| &config.kafka.log_dirs).filter(|path| !offline.contains(path));
+        let log_dirs = lock(&self.risk).without_failed(online.map(|path| path.display().to_string()).collect());
         let may_sync = lock(&self.risk).admits_syncs(self.clock.now(), has_slow_disk);
-        let order = match (broker, self.mode) {
-            (Some(config), Some(Mode::Every(period))) if may_sync => {
-                let online = config.kafka.log_dirs.iter().filter(|path| !offline.contains(path));
-                Some(Order { period, log_dirs: online.map(|path| path.display().to_string()).collect() })
-            }
+        let order = match self.mode {
+            Some(Mode::Every(period)) if may_sync => Some(Order { period, log_dirs }),
             _ => None,
         };
         if self.child.as_ref().is_some_and(|it| Some(&it.order) == order.as_ref() && it.end.is_running()) {

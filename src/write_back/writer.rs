@@ -178,9 +178,10 @@ impl Writer {
     fn sync_whole(&mut self, deadline: Deadline) -> Result<Duration, Failure> {
         let (began, log_dir) = (self.clock.now(), self.log_dir.clone());
         let result = self.workers[0].spawn(move || Ok(syncfs(File::open(log_dir)?)?));
+        let result = result.wait(deadline).unwrap_or_else(too_busy);
+        let pause = self.pace.after_whole(began, self.clock.now());
         // Kafka still learns of an error in its own files, and this one may be about another program's.
-        result.wait(deadline).unwrap_or_else(too_busy).map_err(Failure::Other)?;
-        Ok(self.pace.after_whole(began, self.clock.now()))
+        result.map(|()| pause).map_err(Failure::Other)
     }
 
     fn report(&mut self, progress: Progress) {

@@ -43,8 +43,8 @@ pub struct Risk {
     directories: BTreeMap<String, Directory>,
     slow_until: Moment,
     late: Option<(String, Moment)>,
-    /// The first one in this run of the broker. A later sync succeeds without those records.
-    write_error: Option<String>,
+    /// By log directory. A later sync succeeds without those records.
+    write_errors: BTreeMap<String, String>,
 }
 
 #[derive(Debug)]
@@ -71,28 +71,31 @@ impl Risk {
             Progress::Behind(age) => *directory = known(Some(now - age)),
             Progress::Failed(error) => directory.error = Some(error),
             Progress::WriteError(error) => {
-                self.write_error.get_or_insert(format!("the disk of {path} has failed to store records of {error}"));
+                let text = format!("the disk of {path} has failed to store records of {error}");
+                self.write_errors.insert(path.to_owned(), text);
             }
         }
     }
 
-    /// No broker runs.
-    pub fn forget_write_error(&mut self) {
-        self.write_error = None;
+    /// Those of the broker's `online` directories that get syncs. After a write error, the next one should reach Kafka.
+    pub fn without_failed(&mut self, mut online: Vec<String>) -> Vec<String> {
+        self.write_errors.retain(|path, _| online.contains(path));
+        online.retain(|path| !self.write_errors.contains_key(path));
+        online
     }
 
     pub fn shortage(&self) -> Option<Shortage> {
-        let remedy = "Kafka may not have noticed: read the kernel's log, and run kafka-node verify --partition for the \
-                      partitions on that disk; replace it, or restart the node to end this warning";
-        self.write_error.as_ref().map(|text| Shortage::new(Shortage::WRITE_ERROR, text.clone(), remedy))
+        let remedy = "Kafka may not have noticed: read the kernel's log, and replace the disk; or reboot, which empties the \
+                      page cache, and then run kafka-node verify --partition for the partitions on that disk";
+        self.write_errors.values().next().map(|text| Shortage::new(Shortage::WRITE_ERROR, text.clone(), remedy))
     }
 
-    /// Whether kafka-node may sync. A sick disk gets no additional write, and its next error should reach Kafka.
+    /// Whether kafka-node may sync. A sick disk gets no additional write.
     pub fn admits_syncs(&mut self, now: Moment, has_slow_disk: bool) -> bool {
         if has_slow_disk {
             self.slow_until = now + SLOW_DISK_LASTS;
         }
-        now >= self.slow_until && self.write_error.is_none()
+        now >= self.slow_until
     }
 
     /// `of_linux` is the time after which the kernel writes a file back.
@@ -112,7 +115,7 @@ impl Risk {
 
     /// `None` if that is unknown.
     fn unwritten(&self, now: Moment) -> Option<Duration> {
-        if self.write_error.is_some() || self.directories.values().any(|it| !it.is_known || it.error.is_some()) {
+        if !self.write_errors.is_empty() || self.directories.values().any(|it| !it.is_known || it.error.is_some()) {
             return None;
         }
         self.directories.values().map(|it| it.unwritten(now)).max()
@@ -120,8 +123,8 @@ impl Risk {
 
     /// Why the records are not synced in each `period`.
     pub fn obstacle(&mut self, now: Moment, period: Duration) -> Option<String> {
-        if self.write_error.is_some() {
-            return self.write_error.clone();
+        if let Some(error) = self.write_errors.values().next() {
+            return Some(error.clone());
         }
         if now < self.slow_until {
             return Some("a disk was slow in the last minutes, so it gets no additional syncs".to_owned());
@@ -184,9 +187,10 @@ mod tests {
         risk.note(at(1), "/a", Progress::WriteError("orders-0: input/output error".into()));
         risk.note(at(2), "/a", Progress::Complete);
         assert_eq!(seen(&mut risk, 999), "gives-way 35000");
-        assert!(!risk.admits_syncs(at(999), false) && risk.shortage().is_some_and(|it| it.text.contains("orders-0")));
-        risk.forget_write_error();
-        assert!(risk.admits_syncs(at(999), false) && risk.shortage().is_none());
+        assert_eq!(risk.without_failed(vec!["/a".into(), "/b".into()]), ["/b"]);
+        assert!(risk.shortage().is_some_and(|it| it.text.contains("orders-0")));
+        risk.without_failed(vec!["/b".into()]);
+        assert!(risk.shortage().is_none(), "Kafka has taken the directory offline");
     }
 
     #[test]
