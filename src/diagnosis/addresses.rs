@@ -18,7 +18,8 @@ pub(crate) fn gone(config: &Config) -> Option<Finding> {
     let ports = Vec::from_iter(binds.map(|(_, at)| at.port));
     let sockets = listening(&HostRoot::machine(), &ports);
     let (at, _) = sockets.into_iter().find(|(at, _)| is_gone(at.ip().to_canonical()))?;
-    let (address, port) = (at.ip().to_canonical(), at.port());
+    let address = at.ip().to_canonical();
+    let port = at.port();
     let text = format!("this node listens on port {port} of {address}, but the machine no longer has that address");
     let remedy = "give the address back; or, when the node's name has the new one: systemctl restart kafka-node";
     Some(Finding::new(Weight::Warn, "address-gone", text, remedy))

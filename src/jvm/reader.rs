@@ -147,7 +147,7 @@ struct OutputParser {
 
 impl RecordHandler for Reader {
     fn record(&mut self, record: &LogRecord<'_>) {
-        // The presences are not synced, and nobody misses an old one.
+        // The presences are not synced, and the next one replaces a lost one.
         if let Some(partition) = self.truncations.record(record).filter(|(topic, _)| topic != PRESENCE_TOPIC) {
             self.losses.report(LossKind::Truncated, vec![partition]);
         }

@@ -51,7 +51,9 @@ impl RecentLosses {
         let mut recent = RecentLosses::default();
         for entry in entries {
             let kind = LossKind::ALL.into_iter().find(|kind| entry.cause.as_deref() == Some(kind.code()));
-            if let Some(kind) = kind.filter(|_| entry.partition_count.is_some()) {
+            if let Some(kind) = kind
+                && entry.partition_count.is_some()
+            {
                 recent.join(kind, entry);
             }
         }
@@ -96,9 +98,10 @@ impl RecentLosses {
 
     /// The new partitions come first, so that each new loss raises an alert.
     fn join(&mut self, kind: LossKind, entry: &Entry) {
-        let (at, mut missing_since) = (entry.at.as_str(), entry.missing_since.clone());
-        let (mut partitions, mut partition_count) =
-            (entry.partitions.clone(), entry.partition_count.unwrap_or_default());
+        let at = entry.at.as_str();
+        let mut missing_since = entry.missing_since.clone();
+        let mut partitions = entry.partitions.clone();
+        let mut partition_count = entry.partition_count.unwrap_or_default();
         let mut since = at.to_owned();
         if let Some(mut earlier) = self.0.remove(&kind).filter(|earlier| is_within(SHOWN_FOR, &earlier.last, at)) {
             let unnamed = earlier.partition_count.saturating_sub(earlier.partitions.len());
@@ -109,7 +112,8 @@ impl RecentLosses {
             missing_since = missing_since.min(earlier.missing_since);
         }
         partitions.truncate(NAMED);
-        let (code, text) = (kind.code().to_owned(), sentence(kind, &missing_since, &partitions, partition_count));
+        let code = kind.code().to_owned();
+        let text = sentence(kind, &missing_since, &partitions, partition_count);
         let (remedy, last) = (format!("{}; {SHOWN_TEXT}", kind.remedy()), at.to_owned());
         self.0.insert(kind, LossReport { code, text, remedy, since, last, partitions, partition_count, missing_since });
     }

@@ -52,7 +52,8 @@ impl PowerCutWatch {
         if self.work.as_ref().is_some_and(Pending::is_running) {
             return;
         }
-        let (found, state_dir) = (Arc::clone(&self.found), state_dir.to_owned());
+        let found = Arc::clone(&self.found);
+        let state_dir = state_dir.to_owned();
         let Found { gap, inquiry, .. } = *lock(&self.found);
         if self.pid.replace(pid) != Some(pid) {
             let at_risk = at_risk.to_vec();

@@ -33,7 +33,7 @@ pub(crate) async fn read(config: &Config, store: &Store) -> Result<Aftermath, St
         running: cluster.brokers.into_keys().filter(|id| *id != own).map(|id| (id, gap(id))).collect(),
         is_settled: others.iter().all(|node| presence(node).is_some_and(|it| it.seen.healthy && it.age <= OVERDUE)),
     };
-    // Nobody can send the records of an internal topic again.
+    // A producer cannot send the records of an internal topic again.
     for (name, topic) in cluster.topics.into_iter().filter(|(name, _)| !name.starts_with("__")) {
         for mut partition in topic.partitions.into_iter().filter(|it| it.replicas.contains(&own)) {
             partition.replicas.retain(|replica| *replica != own);

@@ -89,7 +89,8 @@ mod tests {
     /// What the next run knows, if the machine `reboots` before it.
     fn after(reboots: bool, stops_cleanly: bool) -> LastRun {
         let dir = tempfile::tempdir().unwrap();
-        let (state_dir, log_dirs) = (dir.path(), [dir.path().to_owned()]);
+        let state_dir = dir.path();
+        let log_dirs = [dir.path().to_owned()];
         note_start(state_dir, &log_dirs);
         assert_eq!(note_ready(state_dir, &log_dirs).gap, None);
         if reboots {

@@ -176,7 +176,8 @@ impl Writer {
 
     /// Returns the pause after it.
     fn sync_whole(&mut self, deadline: Deadline) -> Result<Duration, Failure> {
-        let (began, log_dir) = (self.clock.now(), self.log_dir.clone());
+        let began = self.clock.now();
+        let log_dir = self.log_dir.clone();
         let result = self.workers[0].spawn(move || Ok(syncfs(File::open(log_dir)?)?));
         let result = result.wait(deadline).unwrap_or_else(too_busy);
         let pause = self.pace.after_whole(began, self.clock.now());

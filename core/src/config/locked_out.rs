@@ -6,6 +6,9 @@ use super::valid::{Config, Node, Property};
 /// Those of this node's broker. It is empty before the last phase, because the old listeners are open until then.
 pub fn properties(config: &Config) -> Vec<&Property> {
     let node = config.this_node();
+    if config.security.phase != SecurityPhase::Closed || !node.roles.kafka {
+        return Vec::new();
+    }
     let is_locked_out = |Property { key, value, .. }: &&Property| match key.as_str() {
         "controller.quorum.bootstrap.servers" => false,
         _ if key.ends_with("bootstrap.servers") => value.split(',').any(|server| is_closed(config, server.trim())),
@@ -14,8 +17,7 @@ pub fn properties(config: &Config) -> Vec<&Property> {
         }
         _ => false,
     };
-    let is_secured = config.security.phase == SecurityPhase::Closed && node.roles.kafka;
-    node.properties.iter().filter(|_| is_secured).filter(is_locked_out).collect()
+    node.properties.iter().filter(is_locked_out).collect()
 }
 
 /// Whether `server` is a broker of this cluster, with a port that it does not have.

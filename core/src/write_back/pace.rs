@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn only_many_partitions_on_a_fast_disk_are_synced_at_once() {
-        let (mut pace, now) = (Pace::default(), Moment::ZERO);
+        let mut pace = Pace::default();
+        let now = Moment::ZERO;
         let cases = [(SECOND / 200, 250), (SECOND / 200, 1), (SECOND / 20, 250)];
         assert_eq!(cases.map(|(took, left)| pace.prefers_whole(now, took, left)), [true, false, false]);
         pace.after_whole(now, now + SECOND * 2);

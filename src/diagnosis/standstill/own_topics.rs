@@ -1,4 +1,4 @@
-//! Finds out why kafka-node's own topics do not work: a policy refuses them, or somebody else has created them. Each cure
+//! Finds out why kafka-node's own topics do not work: a policy refuses them, or another client has created them. Each cure
 //! works without those topics.
 //!
 //! Effects: through its broker, reads settings, and lets Kafka judge a topic without creating it.

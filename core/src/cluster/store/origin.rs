@@ -39,8 +39,8 @@ pub fn admit(mut entry: Entry, cluster: Option<&str>) -> (Entry, Option<String>)
 
 fn take_origin(presence: &mut String) -> Option<String> {
     let (fields, origin) = presence.strip_suffix(END_OF_VALUE)?.rsplit_once(IN_VALUE)?;
-    let (fields, origin) = (format!("{fields}}}"), plain(Some(origin))?.to_owned());
-    *presence = fields;
+    let origin = plain(Some(origin))?.to_owned();
+    *presence = format!("{fields}}}");
     Some(origin)
 }
 
