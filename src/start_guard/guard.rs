@@ -124,8 +124,8 @@ impl StartGuard {
         }
         if permit.unsearched > 0 {
             let text = format!(
-                "the disks were too slow to compare {} of the replicas with their leaders; if the broker truncates those, \
-                 kafka-node has no copy",
+                "{} of the replicas were not compared with their leaders, because those or the disks did not respond in \
+                 time; if the broker truncates them, kafka-node has no copy",
                 permit.unsearched
             );
             journal.say(Priority::Warning, text);

@@ -23,19 +23,18 @@ use crate::plan::{Plan, metadata_dir};
 use super::copies::{BatchHeader, Holdings, LogEnd, PartitionState};
 use super::disks::{Inventory, LogDirectories};
 use super::evidence::{
-    self, Assigned, Condition, Known, LastEpochs, OwnDisks, ROUTINE_LIMIT, STEP_LIMIT, Sources, Survey, THOROUGH_LIMIT,
+    self, Assigned, Comparison, Condition, Known, LastEpochs, OwnDisks, PEER_LIMIT, ROUTINE_LIMIT, STEP_LIMIT, Sources,
+    Survey, THOROUGH_LIMIT,
 };
 use super::image::UNCLEAN_ELECTION;
 use super::metadata::{self, Presence, Quorum};
 use super::metadata_copy::{MetadataCopy, committed_after};
 use super::peers::{self, Peer};
 use super::start::{ClusterView, LostReplica};
-use super::tails::{self, Tail};
+use super::tails;
 use super::witnesses::{self, Testimony};
 use super::{segments, zookeeper};
 
-/// The time for a connection to another node.
-const PEER_LIMIT: Duration = Duration::from_secs(1);
 /// The time for an inquiry in all.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 
@@ -174,7 +173,7 @@ async fn survey(config: &Config, site: &Site, node: NodeData, known: Known, asks
         expected: expected.map(|all| all.into_iter().map(|state| state.id).collect()),
         holdings: node.holdings.clone(),
     };
-    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, limit: ROUTINE_LIMIT };
+    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None };
     evidence::survey(&mut sources, own, known, asks_cluster).await
 }
 
@@ -183,9 +182,8 @@ struct NodeSources<'a> {
     site: &'a Site,
     node: NodeData,
     origin: Instant,
-    /// Stays `None` with ZooKeeper, whose client finds a server itself, within `limit`.
+    /// Stays `None` with ZooKeeper, whose client finds a server itself.
     quorum: Option<Quorum>,
-    limit: Duration,
 }
 
 impl Sources for NodeSources<'_> {
@@ -218,7 +216,6 @@ impl Sources for NodeSources<'_> {
     }
 
     async fn find_leader(&mut self, limit: Duration) -> Result<(), ClusterView> {
-        self.limit = limit;
         if self.config.uses_controllers() {
             self.quorum = Some(Quorum::find(self.config, Deadline::after(limit)).await?);
         }
@@ -244,7 +241,8 @@ impl Sources for NodeSources<'_> {
     async fn assigned(&mut self) -> Result<Assigned, ClusterView> {
         let unclean_by_default = elects_unclean_by_default(self.config);
         let Some(quorum) = &mut self.quorum else {
-            return zookeeper::own_partitions(self.config, unclean_by_default, self.limit).await;
+            // A new session waits for the disks of the servers, and so would that of the broker.
+            return zookeeper::own_partitions(self.config, unclean_by_default, THOROUGH_LIMIT).await;
         };
         let broker = self.config.this_node().broker;
         let (current, has_outlived_copy) = quorum.read(self.node.copy.take(), broker, THOROUGH_LIMIT).await?;
@@ -263,8 +261,8 @@ impl Sources for NodeSources<'_> {
         ask_other_replicas(self.config, lost).await;
     }
 
-    async fn ask_leaders(&mut self, replicas: &LastEpochs) -> Vec<Tail> {
-        tails::tails_to_truncate(self.config, &self.node.inventory, replicas, PEER_LIMIT).await
+    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
+        tails::tails_to_truncate(self.config, &self.node.inventory, replicas, limit).await
     }
 }
 

@@ -17,7 +17,7 @@ use crate::config::Config;
 use crate::model::{DirectoryId, GIB, MIB, size};
 
 use super::disks::Inventory;
-use super::evidence::LastEpochs;
+use super::evidence::{Comparison, LastEpochs};
 use super::peers::{self, Peer};
 use super::segments;
 
@@ -94,12 +94,15 @@ pub(super) async fn tails_to_truncate(
     inventory: &Inventory,
     by_leader: &LastEpochs,
     limit: Duration,
-) -> Vec<Tail> {
+) -> Comparison {
     let own = config.this_node().broker;
     let mut tails = Vec::new();
+    let mut unanswered = by_leader.values().map(Vec::len).sum();
     for (leader, peer) in peers::ask(config, &by_leader.keys().copied().collect(), limit).await {
         let (Peer::Running(mut client), Some(asked)) = (peer, by_leader.get(&leader)) else { continue };
-        for (partition, (epoch, end)) in client.epoch_ends(asked, limit).await.unwrap_or_default() {
+        let Ok(ends) = client.epoch_ends(asked, limit).await else { continue };
+        unanswered -= asked.len();
+        for (partition, (epoch, end)) in ends {
             let Some(directory) = inventory.path(&partition) else { continue };
             let is_last_epoch = asked.contains(&(partition.clone(), epoch));
             let start = if is_last_epoch { end } else { truncation(&epochs(directory), epoch, end) };
@@ -113,7 +116,7 @@ pub(super) async fn tails_to_truncate(
             }
         }
     }
-    tails
+    Comparison { tails, unanswered }
 }
 
 /// Where a follower with `epochs` truncates if the leader's log has `epoch` up to `end` (`AbstractFetcherThread`).

@@ -12,7 +12,7 @@ use crate::model::{BrokerId, DirectoryId, Moment, PartitionId};
 use super::copies::{Holdings, LogEnd, PartitionState, Tail};
 use super::start::{ClusterView, LostReplica, Suspicion};
 
-/// The time for the metadata if the disks look whole. After it the broker starts unchecked.
+/// The time for the KRaft metadata if the disks look whole. After it the broker starts unchecked.
 pub const ROUTINE_LIMIT: Duration = Duration::from_secs(3);
 /// The same if they do not. Before Kafka 3.6, a controller sends its whole log, of up to 100 MB.
 pub const THOROUGH_LIMIT: Duration = Duration::from_secs(20);
@@ -21,6 +21,11 @@ pub const STEP_LIMIT: Duration = Duration::from_secs(5);
 /// The time for each step that reads something of every replica. A cold spinning disk needs
 /// a seek for each. The next survey finds those in the page cache, and so gets further.
 const REPLICAS_LIMIT: Duration = Duration::from_secs(10);
+/// The time for a connection to another node. A start waits this long for one whose machine is down.
+pub const PEER_LIMIT: Duration = Duration::from_secs(1);
+/// The same for the leaders of a broker that is out of sync, and so may have records that they lack. Those partitions
+/// are served meanwhile.
+const LEADERS_LIMIT: Duration = Duration::from_secs(10);
 
 /// What earlier runs and surveys have found, and the disks no longer show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +69,7 @@ pub struct Survey {
     pub known: Known,
     /// The acknowledged records that the broker will truncate.
     pub tails: Vec<Tail>,
-    /// How many replicas were not searched for such records, because the disks were too slow.
+    /// How many replicas were not searched for such records, because the disks or their leaders were too slow.
     #[serde(default)]
     pub unsearched: usize,
 }
@@ -134,6 +139,15 @@ pub struct Assigned {
 /// By their leader, this broker's replicas with the last leader epoch of each.
 pub type LastEpochs = BTreeMap<BrokerId, Vec<(PartitionId, i32)>>;
 
+/// How replicas compare with their leaders.
+#[derive(Debug, Default)]
+pub struct Comparison {
+    /// The acknowledged records that the leaders lack.
+    pub tails: Vec<Tail>,
+    /// The replicas whose leader did not reply.
+    pub unanswered: usize,
+}
+
 /// The disks and the cluster, or their models. Each error is what the start must assume instead.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Sources {
@@ -162,8 +176,8 @@ pub trait Sources {
     async fn ask_other_broker(&mut self) -> Option<Vec<PartitionState>>;
     /// Fills in which other replicas run, and where they end.
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]);
-    /// The acknowledged records that these replicas have, and their leaders lack.
-    async fn ask_leaders(&mut self, replicas: &LastEpochs) -> Vec<Tail>;
+    /// `limit` is the time for each request.
+    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison;
 }
 
 pub async fn survey(sources: &mut impl Sources, own: OwnDisks, known: Known, asks_cluster: bool) -> Survey {
@@ -315,6 +329,7 @@ impl<S: Sources> Surveyor<'_, S> {
 
     async fn find_tails(&mut self, assigned: &Assigned) {
         let mut replicas = LastEpochs::new();
+        let mut is_behind = false;
         let deadline = self.sources.now() + REPLICAS_LIMIT;
         for state in assigned.partitions.iter().filter(|state| self.sources.had_records(&state.id)) {
             let Some(leader) = state.leader.filter(|leader| *leader != self.broker) else { continue };
@@ -322,9 +337,16 @@ impl<S: Sources> Surveyor<'_, S> {
                 self.found.unsearched += 1;
             } else if let Some(epoch) = self.sources.last_epoch(&state.id) {
                 replicas.entry(leader).or_default().push((state.id.clone(), epoch));
+                is_behind |= !state.in_sync.contains(&self.broker);
             }
         }
-        self.found.tails = self.sources.ask_leaders(&replicas).await;
+        let limit = if is_behind { LEADERS_LIMIT } else { PEER_LIMIT };
+        let comparison = self.sources.ask_leaders(&replicas, limit).await;
+        self.found.tails = comparison.tails;
+        // After a stop of all nodes, the metadata names leaders that do not run.
+        if is_behind {
+            self.found.unsearched += comparison.unanswered;
+        }
         // The directory of a deleted topic with the same name is set aside, not truncated.
         self.found.tails.retain(|Tail { partition, .. }| {
             let ids = self.sources.topic_id(partition).zip(assigned.topic_ids.get(&partition.0));
@@ -351,6 +373,7 @@ mod tests {
         replicas: i32,
         is_in_sync: bool,
         is_emptied: bool,
+        leader_needs: Duration,
         topic_id: Option<DirectoryId>,
         seconds: Cell<u64>,
     }
@@ -435,9 +458,13 @@ mod tests {
 
         async fn ask_other_replicas(&mut self, _: &mut [&mut LostReplica]) {}
 
-        async fn ask_leaders(&mut self, replicas: &LastEpochs) -> Vec<Tail> {
+        async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
             let tail = |(partition, _)| Tail { partition, broker: OWN, offsets: 0..9, directory: None };
-            replicas.values().flatten().cloned().map(tail).collect()
+            let tails = Vec::from_iter(replicas.values().flatten().cloned().map(tail));
+            match self.leader_needs <= limit {
+                true => Comparison { tails, unanswered: 0 },
+                false => Comparison { tails: Vec::new(), unanswered: tails.len() },
+            }
         }
     }
 
@@ -459,6 +486,17 @@ mod tests {
         assert!(emptied.survey(Suspicion::Blank, true).known.has_lost_replicas);
         let behind = slow(false, Suspicion::None, true);
         assert_eq!((behind.cluster, behind.tails.len(), behind.unsearched), (ClusterView::Read(Vec::new()), 10, 90));
+    }
+
+    #[test]
+    fn a_broker_that_is_behind_waits_for_a_slow_leader_and_reports_a_silent_one() {
+        let found = |is_in_sync, seconds| {
+            let leader_needs = Duration::from_secs(seconds);
+            let mut follower = Follower { replicas: 1, is_in_sync, leader_needs, ..Follower::default() };
+            let survey = follower.survey(Suspicion::None, true);
+            (survey.tails.len(), survey.unsearched)
+        };
+        assert_eq!([found(false, 5), found(false, 60), found(true, 5)], [(1, 0), (0, 1), (0, 0)]);
     }
 
     #[test]

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use kafka_node_core::model::{DirectoryId, Moment, PartitionId};
-use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState, Tail};
-use kafka_node_core::start_guard::evidence::{Assigned, Condition, LastEpochs, OwnDisks, Sources, Survey, survey};
+use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
+use kafka_node_core::start_guard::evidence::{
+    Assigned, Comparison, Condition, LastEpochs, OwnDisks, Sources, Survey, survey,
+};
 use kafka_node_core::start_guard::metadata_copy::has_outlived_copy;
 use kafka_node_core::start_guard::start::{ClusterView, LostReplica, Suspicion, Traces};
 
@@ -192,7 +194,7 @@ impl Sources for Models<'_> {
         }
     }
 
-    async fn ask_leaders(&mut self, _: &LastEpochs) -> Vec<Tail> {
-        Vec::new()
+    async fn ask_leaders(&mut self, _: &LastEpochs, _: Duration) -> Comparison {
+        Comparison::default()
     }
 }

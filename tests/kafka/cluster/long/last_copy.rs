@@ -103,7 +103,7 @@ fn with_zookeeper_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() 
     let first = kill_with_dead_disks(&mut bed, &orders, &["kafka-a", "kafka-b"]);
     assert!(waits_for(&first, HELD) && why(&first).contains("kafkanode1"), "{first:#}");
     assert!(!bed.log_text(3).contains("kafka-node recover"), "it starts unaided\n{}", bed.story(3));
-    survivors::the_fullest_one_leads(&mut bed, net);
+    survivors::the_fullest_one_leads(&mut bed, net, survivors::at_once);
     survivors::an_override_counts_once_and_each_loss_is_reported(&mut bed, net);
 }
 
@@ -144,6 +144,15 @@ mod variants {
     use super::*;
 
     #[test]
+    fn a_slow_leader_costs_no_copy_of_the_records_that_it_lacks() {
+        budget::take(4, 150);
+        let net = "127.0.107";
+        let mut bed = Bed::new(net, 3, JAVA_11, "[watchdog]\nenabled = false").with_one_member();
+        bed.start_all();
+        survivors::the_fullest_one_leads(&mut bed, net, survivors::while_the_leader_stalls);
+    }
+
+    #[test]
     fn with_a_separate_controller_an_empty_disk_erases_nothing_and_the_fullest_survivor_leads() {
         budget::take(4, 230);
         let net = "127.0.162";
@@ -151,7 +160,7 @@ mod variants {
         let orders = filled(&mut bed, net);
         // Without `state_dir` the node does not fence its broker, so that is usually the last one in sync.
         kill_with_dead_disks(&mut bed, &orders, &MACHINE);
-        survivors::the_fullest_one_leads(&mut bed, net);
+        survivors::the_fullest_one_leads(&mut bed, net, survivors::at_once);
     }
 
     #[test]

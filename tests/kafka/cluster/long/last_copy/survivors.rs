@@ -1,15 +1,18 @@
 //! `kafka-node recover` after the last replica in sync is gone, and the return of that replica.
 
 use std::fs;
+use std::time::Duration;
 
 use kafka_node::model::BrokerId;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::records::Topic;
 use super::{HELD, delay_broker, why};
-use crate::cluster::bed::{Bed, waits_for};
+use crate::cluster::bed::{Bed, pid_of, signal, waits_for};
 use crate::cluster::claims::say;
 use crate::cluster::{START, STOP, ready};
+use crate::pause::let_pass;
 
 fn stop(bed: &mut Bed, n: usize) {
     bed.terminate(n);
@@ -31,8 +34,8 @@ fn plan(bed: &Bed, options: &[&str]) -> Value {
 }
 
 /// Broker 2 has 100 records, broker 3 has 200, and broker 1, the last one in sync, has 300. Node 1 has the only quorum
-/// member, so only its broker is lost.
-pub fn the_fullest_one_leads(bed: &mut Bed, net: &'static str) {
+/// member, so only its broker is lost. `release` lets that start again.
+pub fn the_fullest_one_leads(bed: &mut Bed, net: &'static str, release: fn(&Bed)) {
     let log = Topic::create(net, "log", 1, 3, &[("min.insync.replicas", "1")]);
     log.order([1, 2, 3]);
     for n in [2, 3] {
@@ -64,13 +67,28 @@ pub fn the_fullest_one_leads(bed: &mut Bed, net: &'static str) {
     // The broker was not lost after all.
     let segment = |disk: &str| fs::read(bed.node_dir(1).join(disk).join("log-0/00000000000000000000.log")).ok();
     let before = segment("kafka-a").or_else(|| segment("kafka-b")).expect("its replica");
-    delay_broker(bed, 1, false);
+    release(bed);
     bed.until(1, "ready", START, ready);
     log.assert_replicated(200);
     let kept = bed.node_dir(1).join("state/kept/log-0.broker-1.200-300/00000000000000000200.log");
-    assert_eq!(fs::read(kept).ok().as_deref(), Some(&before[before.len() / 3 * 2..]), "{}", bed.story(1));
+    let kept = fs::read(kept).unwrap_or_else(|error| panic!("no copy: {error}\n{}", bed.story(1)));
+    assert!(kept == before[before.len() / 3 * 2..], "a copy of {} of {} bytes", kept.len(), before.len());
 
     a_deleted_directory_of_the_last_replica_in_sync_erases_nothing(bed, &log);
+}
+
+pub fn at_once(bed: &Bed) {
+    delay_broker(bed, 1, false);
+}
+
+/// Broker 3 has a pause, such as a long garbage collection, just when node 1 asks it. A blocked start is examined again
+/// each second.
+pub fn while_the_leader_stalls(bed: &Bed) {
+    let leader = pid_of(&bed.status(3), "kafka").expect("the leader") as u32;
+    signal(leader, Signal::SIGSTOP);
+    at_once(bed);
+    let_pass(Duration::from_secs(4));
+    signal(leader, Signal::SIGCONT);
 }
 
 fn a_deleted_directory_of_the_last_replica_in_sync_erases_nothing(bed: &mut Bed, log: &Topic) {
