@@ -53,8 +53,10 @@ impl WriteBackWatch {
         let online = broker.iter().flat_map(|config| &config.kafka.log_dirs).filter(|path| !offline.contains(path));
         let log_dirs = lock(&self.risk).without_failed(online.map(|path| path.display().to_string()).collect());
         let may_sync = lock(&self.risk).admits_syncs(self.clock.now(), has_slow_disk);
-        let order = match self.mode {
-            Some(Mode::Every(period)) if may_sync => Some(Order { period, log_dirs }),
+        let order = match broker.zip(self.mode) {
+            Some((config, Mode::Every(period))) if may_sync => {
+                Some(Order { period, log_dirs, state_dir: config.paths.state_dir.clone() })
+            }
             _ => None,
         };
         if self.child.as_ref().is_some_and(|it| Some(&it.order) == order.as_ref() && it.end.is_running()) {

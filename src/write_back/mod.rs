@@ -1,6 +1,6 @@
 //! Brings the broker's records to their disk (ADR 39). The `writer` asks which partitions have `changes`, syncs each
-//! such `partition`, and leaves a `mark` of how far it has got. `last_run` notices a power cut, and `aftermath` reads
-//! what the other replicas did meanwhile.
+//! such `partition`, leaves a `mark` of how far it has got, and keeps its `write_errors`. `last_run` notices a power
+//! cut, and `aftermath` reads what the other replicas did meanwhile.
 
 pub(crate) mod aftermath;
 mod changes;
@@ -8,6 +8,7 @@ pub(crate) mod kernel;
 pub(crate) mod last_run;
 mod mark;
 mod partition;
+mod write_errors;
 pub(crate) mod writer;
 
 pub(crate) use kafka_node_core::write_back::{cut, mode, pace, risk};

@@ -1,14 +1,15 @@
 //! The child process that writes the records back. It reads one [`Order`] from stdin, prints the [`Progress`] of each log
 //! directory, and exits at the end of stdin.
 //!
-//! Effects: threads, the clock, stdin and stdout; through `changes`, `partition` and `mark`, the log directories.
+//! Effects: threads, the clock, stdin and stdout; through `changes`, `partition` and `mark`, the log directories;
+//! through `write_errors`, a file in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
@@ -26,17 +27,19 @@ use super::changes::Changes;
 use super::pace::{BATCH, LONGEST_ROUND, Pace};
 use super::partition::{self, End};
 use super::risk::Progress;
-use super::{kernel, mark};
+use super::{kernel, mark, write_errors};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
     pub period: Duration,
     pub log_dirs: Vec<String>,
+    pub state_dir: PathBuf,
 }
 
 /// The writer of one log directory.
 struct Writer {
     log_dir: String,
+    state_dir: PathBuf,
     period: Duration,
     most_watches: usize,
     may_sync_whole: bool,
@@ -68,13 +71,15 @@ impl Failure {
 pub(crate) fn serve() {
     set_own_name(c"kafka-node-sync");
     let mut lines = BufReader::new(Polled(io::stdin())).lines().map_while(Result::ok);
-    let Some(Order { period, log_dirs }) = lines.next().and_then(|line| serde_json::from_str(&line).ok()) else {
+    let Some(Order { period, log_dirs, state_dir }) = lines.next().and_then(|line| serde_json::from_str(&line).ok())
+    else {
         return;
     };
     let most_watches = kernel::watches() / log_dirs.len().max(1);
     for log_dir in log_dirs {
         let writer = Writer {
             log_dir,
+            state_dir: state_dir.clone(),
             period,
             most_watches,
             may_sync_whole: kernel::syncfs_keeps_errors(),
@@ -93,6 +98,9 @@ pub(crate) fn serve() {
 
 impl Writer {
     fn run(mut self) {
+        if let Some(text) = write_errors::earlier(&self.state_dir, &self.log_dir) {
+            return self.report(Progress::WriteError(text));
+        }
         loop {
             let mut changes = Changes::new(Path::new(&self.log_dir), self.most_watches);
             let error = loop {
@@ -103,7 +111,10 @@ impl Writer {
             drop(changes);
             match error {
                 Failure::Write(partition, error) => {
-                    return self.report(Progress::WriteError(format!("{partition}: {error}")));
+                    let text = format!("{partition}: {error}");
+                    // The supervisor ends this process after the report.
+                    write_errors::note(&self.state_dir, &self.log_dir, &text);
+                    return self.report(Progress::WriteError(text));
                 }
                 Failure::Other(error) => self.report(Progress::Failed(error.to_string())),
             }

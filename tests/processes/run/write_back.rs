@@ -14,7 +14,8 @@ fn new_records_move_the_mark_and_an_idle_broker_causes_no_write() {
     // It exits at the end of its input, also if the test fails.
     let mut child =
         node.command(&["write-back"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a child");
-    let order = json!({ "period": { "secs": 0, "nanos": 100_000_000 }, "log_dirs": [node.path("data")] });
+    let period = json!({ "secs": 0, "nanos": 100_000_000 });
+    let order = json!({ "period": period, "log_dirs": [node.path("data")], "state_dir": node.path("state") });
     writeln!(child.stdin.as_mut().expect("a pipe"), "{order}").expect("an order");
     let mut reports = BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
     let mut is_complete =

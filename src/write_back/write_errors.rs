@@ -1,0 +1,66 @@
+//! The file in `state_dir` with the write errors that the syncs have met. Before Linux 4.13 such an error reaches only one
+//! process, so it must outlast that. It ends with the page cache, which still has the records that the disk lacks.
+//!
+//! Effects: reads and writes that file; through `kernel`, reads `/sys`. All functions block.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::sync::Mutex;
+
+use serde::{Deserialize, Serialize};
+
+use crate::logs::lock;
+use crate::machine::atomic_write::{Durability, write_whole};
+
+use super::kernel;
+
+const FILE: &str = "write-errors";
+
+#[derive(Serialize, Deserialize)]
+struct WriteError {
+    page_cache: String,
+    text: String,
+}
+
+/// The error of `log_dir`, unless the machine has rebooted or the disk was mounted again since then.
+pub(super) fn earlier(state_dir: &Path, log_dir: &str) -> Option<String> {
+    let error = read(state_dir).remove(log_dir)?;
+    (error.page_cache == kernel::page_cache(Path::new(log_dir))).then_some(error.text)
+}
+
+pub(super) fn note(state_dir: &Path, log_dir: &str, text: &str) {
+    static WRITER: Mutex<()> = Mutex::new(());
+    let error = WriteError { page_cache: kernel::page_cache(Path::new(log_dir)), text: text.to_owned() };
+    let _writer = lock(&WRITER);
+    let mut all = read(state_dir);
+    all.insert(log_dir.to_owned(), error);
+    // Without the file, the warning lasts until the next reload.
+    let _ =
+        write_whole(&state_dir.join(FILE), &serde_json::to_vec(&all).unwrap_or_default(), 0o640, Durability::Process);
+}
+
+/// By log directory.
+fn read(state_dir: &Path) -> BTreeMap<String, WriteError> {
+    serde_json::from_slice(&fs::read(state_dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_lasts_as_long_as_the_page_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let state_dir = dir.path();
+        note(state_dir, "/a", "first");
+        note(state_dir, "/b", "second");
+        let found = || ["/a", "/b", "/c"].map(|log_dir| earlier(state_dir, log_dir).unwrap_or_default());
+        assert_eq!(found(), ["first", "second", ""]);
+        let text = fs::read_to_string(state_dir.join(FILE)).unwrap();
+        fs::write(state_dir.join(FILE), text.replace(&kernel::page_cache(Path::new("/a")), "an earlier boot")).unwrap();
+        assert_eq!(found(), ["", "", ""]);
+    }
+}
