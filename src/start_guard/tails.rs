@@ -13,11 +13,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::checks::start_facts::space;
+use crate::client::connection::parallel::in_parallel;
 use crate::config::Config;
+use crate::machine::deadline::Deadline;
 use crate::model::{DirectoryId, GIB, MIB, size};
 
 use super::disks::Inventory;
-use super::evidence::{Comparison, LastEpochs};
+use super::evidence::{Comparison, LastEpochs, PEER_LIMIT};
 use super::peers::{self, Peer};
 use super::segments;
 
@@ -97,11 +99,18 @@ pub(super) async fn tails_to_truncate(
 ) -> Comparison {
     let own = config.this_node().broker;
     let mut tails = Vec::new();
-    let mut unanswered = by_leader.values().map(Vec::len).sum();
-    for (leader, peer) in peers::ask(config, &by_leader.keys().copied().collect(), limit).await {
-        let (Peer::Running(mut client), Some(asked)) = (peer, by_leader.get(&leader)) else { continue };
-        let Ok(ends) = client.epoch_ends(asked, limit).await else { continue };
-        unanswered -= asked.len();
+    let mut unanswered: usize = by_leader.values().map(Vec::len).sum();
+    let deadline = Deadline::after(limit);
+    let leaders = peers::ask(config, &by_leader.keys().copied().collect(), limit).await;
+    // A dead leader has used up the time of the others.
+    let left = deadline.left().max(limit / 2).max(PEER_LIMIT);
+    let requests = leaders.into_iter().filter_map(|(leader, peer)| {
+        let Peer::Running(mut client) = peer else { return None };
+        let asked = by_leader.get(&leader)?.clone();
+        Some(async move { Some((client.epoch_ends(&asked, left).await.ok()?, asked)) })
+    });
+    for (ends, asked) in in_parallel(requests).await.into_iter().flatten().flatten() {
+        unanswered -= ends.len().min(asked.len());
         for (partition, (epoch, end)) in ends {
             let Some(directory) = inventory.path(&partition) else { continue };
             let is_last_epoch = asked.contains(&(partition.clone(), epoch));

@@ -176,7 +176,7 @@ pub trait Sources {
     async fn ask_other_broker(&mut self) -> Option<Vec<PartitionState>>;
     /// Fills in which other replicas run, and where they end.
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]);
-    /// `limit` is the time for each request.
+    /// Asks all at the same time, and waits about `limit` for them.
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison;
 }
 
