@@ -79,14 +79,21 @@ impl Topic {
     pub async fn write(&self, count: usize) {
         let batch = vec![(vec![1], vec![7; 100]); 10];
         for index in 0..self.partitions {
-            let mut leader = until("a write", async || {
+            let leader_and_end = async || {
                 let mut leader = self.broker(self.seen().await?.get(index as usize)?.leader?.0);
-                leader.produce(self.name, index, &batch, LIMIT).await.ok().map(|_| leader)
+                let end = leader.end_offset(self.name, index, LIMIT).await.ok()?;
+                Some((leader, end))
+            };
+            let wanted = until("a leader", &leader_and_end).await.1 + count as i64;
+            // A batch whose leader changes can be stored although its request fails.
+            until("the writes", async || {
+                let (mut leader, end) = leader_and_end().await?;
+                for _ in (end..wanted).step_by(batch.len()) {
+                    leader.produce(self.name, index, &batch, LIMIT).await.ok()?;
+                }
+                Some(())
             })
             .await;
-            for _ in 1..count / batch.len() {
-                leader.produce(self.name, index, &batch, LIMIT).await.expect("a batch");
-            }
         }
     }
 
