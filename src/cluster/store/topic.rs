@@ -33,14 +33,14 @@ use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;
 use crate::machine::deadline::{Deadline, poll};
-use crate::model::{Presence, Role};
+use crate::model::Presence;
 
 use super::claims::{Claimed, Claims};
 use super::glance::Glance;
 use super::origin::signed_nonce;
 use super::tail::Fold;
 pub(crate) use super::topic_settings::TOPIC;
-use super::topic_settings::{PRESENCE_TOPIC, REPLICAS};
+use super::topic_settings::{PRESENCE_TOPIC, wanted_replicas};
 use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
 use log::Log;
 use online::Online;
@@ -151,6 +151,10 @@ impl Topic {
         edit: impl Fn(&Document) -> Result<(Option<String>, T), StoreError>,
     ) -> Result<T, StoreError> {
         let leaders = self.find(deadline).await?;
+        // Without that partition no node sees the others, so this work would wait forever.
+        if [APPLY, UPGRADE].contains(&path) {
+            leaders.require(TOPIC, online::FALLBACK)?;
+        }
         // A former leader would return an old document, but it cannot confirm this write.
         let (claims, now) = self.documents.append(&leaders, deadline, NOW, "").await?;
         let current = claims.current(path);
@@ -248,7 +252,7 @@ impl Topic {
     pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
         let leaders = self.route.replicas(Deadline::after(limit)).await?;
         if !has_topic(&leaders)? {
-            let brokers = self.route.config.nodes_with(Role::Kafka).take(REPLICAS).count();
+            let brokers = wanted_replicas(&self.route.config);
             let reason = format!("the topic {TOPIC} does not exist yet; it is created when {brokers} brokers run");
             return Ok(Glance {
                 brokers: Vec::new(),

@@ -5,9 +5,10 @@
 
 use crate::checks::{Finding, Weight};
 use crate::client::kafka::requests::{NewTopic, Reason};
-use crate::cluster::store::topic_settings::{COMMON, MIN_IN_SYNC, PRESENCE_TOPIC, REPLICAS, TOPIC, of_documents};
+use crate::cluster::store::topic_settings::{
+    COMMON, MIN_IN_SYNC, PRESENCE_TOPIC, TOPIC, of_documents, wanted_replicas,
+};
 use crate::config::ClusterKind;
-use crate::model::Role;
 
 use super::Cluster;
 
@@ -40,7 +41,7 @@ fn misshapen(cluster: &Cluster<'_>, name: &str, lacks_settings: bool) -> Option<
     let partitions = &cluster.metadata.topics.get(name)?.partitions;
     let replicas = partitions.first()?.replicas.len();
     let (text, remedy) = if (name == TOPIC && partitions.len() < 2)
-        || (lacks_settings && replicas < wanted_replicas(cluster))
+        || (lacks_settings && replicas < wanted_replicas(cluster.config))
     {
         let remedy = format!(
             "{} --delete --topic {name}; kafka-node then creates it again. Keep clean-up jobs away from it, and stop \
@@ -59,12 +60,8 @@ fn misshapen(cluster: &Cluster<'_>, name: &str, lacks_settings: bool) -> Option<
     Some(Finding::new(Weight::Warn, "own-topic-shape", text, remedy))
 }
 
-fn wanted_replicas(cluster: &Cluster<'_>) -> usize {
-    cluster.config.nodes_with(Role::Kafka).take(REPLICAS).count()
-}
-
 async fn refusal(cluster: &Cluster<'_>) -> Option<Finding> {
-    let replicas = wanted_replicas(cluster);
+    let replicas = wanted_replicas(cluster.config);
     let configs = [&of_documents(replicas)[..], &COMMON].concat();
     let topic = NewTopic { name: TOPIC, partitions: 2, replicas: replicas as i16, configs: &configs };
     let mut client = cluster.client.connector().client(cluster.client.address().to_owned());

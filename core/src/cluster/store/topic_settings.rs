@@ -30,6 +30,11 @@ const SMALLEST_SEGMENT: u64 = 1024 * 1024;
 pub const SMALL: [(&str, &str); 3] =
     [(SEGMENT_BYTES, "1048576"), ("delete.retention.ms", "3600000"), ("min.compaction.lag.ms", "0")];
 
+/// The replicas with which the topic of the documents is created. They follow from the configured brokers.
+pub fn wanted_replicas(config: &Config) -> usize {
+    config.nodes_with(Role::Kafka).take(REPLICAS).count()
+}
+
 /// What the topic of the documents needs too. Kafka acknowledges other records before they are on disk, so a power
 /// failure of all nodes would lose the lock or the plan of an upgrade.
 pub fn of_documents(replicas: usize) -> [(&'static str, &'static str); 2] {

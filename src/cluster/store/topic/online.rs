@@ -25,7 +25,7 @@ use super::log::{Log, LogError};
 use super::route::Leaders;
 use super::{NOW, PRESENCE_TOPIC, TOPIC};
 
-const FALLBACK: i32 = 1;
+pub(super) const FALLBACK: i32 = 1;
 /// A first read goes back this many records for each node: more than it writes until a presence expires.
 const RECENT_PER_NODE: i64 = 16;
 /// Commands write records too.

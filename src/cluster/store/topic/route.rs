@@ -205,12 +205,18 @@ impl Leaders<'_> {
         self.route.client(&self.connector, &self.source)
     }
 
-    /// A client for the leader of a partition.
-    pub(super) fn of(&self, topic: &str, partition: i32) -> Result<BrokerClient, StoreError> {
+    /// Fails if another client has created the topic without this partition.
+    pub(super) fn require(&self, topic: &str, partition: i32) -> Result<(), StoreError> {
         if self.metadata.topics.get(topic).is_some_and(|it| it.partitions.len() == partition as usize && partition > 0)
         {
             return Err(StoreError::Refused(format!("{topic} has no partition {partition}: see kafka-node why")));
         }
+        Ok(())
+    }
+
+    /// A client for the leader of a partition.
+    pub(super) fn of(&self, topic: &str, partition: i32) -> Result<BrokerClient, StoreError> {
+        self.require(topic, partition)?;
         let leader = self.seen(topic, partition).and_then(|it| self.metadata.brokers.get(&it.leader?));
         let address = leader.ok_or_else(|| self.unavailable(topic, partition, "has no leader"))?;
         Ok(self.route.client(&self.connector, address))

@@ -12,10 +12,9 @@ use crate::client::kafka::settings::{Alteration, Resource};
 use crate::cluster::store::StoreError;
 use crate::cluster::store::topic_settings::{
     COMMON, MIN_IN_SYNC, REPLICAS, SMALL, denies_others, expiry_of_presences, may_create_presence_topic, missing,
-    of_documents,
+    of_documents, wanted_replicas,
 };
 use crate::machine::deadline::Deadline;
-use crate::model::Role;
 
 use super::route::Leaders;
 use super::{PRESENCE_TOPIC, TOPIC};
@@ -26,11 +25,10 @@ pub(super) const SOON: Duration = Duration::from_secs(60);
 
 /// Creates the topic of the documents. The result is [`StoreError::Conflict`] if the next try can find it.
 ///
-/// The replication factor follows from the configured brokers. While too few of them are up, Kafka refuses to create
-/// the topic.
+/// While too few brokers are up, Kafka refuses to create the topic.
 pub(super) async fn create_documents(leaders: &Leaders<'_>) -> StoreError {
     let (config, deadline) = (&leaders.route.config, leaders.deadline);
-    let replicas = config.nodes_with(Role::Kafka).take(REPLICAS).count();
+    let replicas = wanted_replicas(config);
     let configs = of_documents(replicas);
     let topic = NewTopic { name: TOPIC, partitions: 2, replicas: replicas as i16, configs: &configs };
     match create(&mut leaders.any(), topic, deadline).await {
