@@ -136,7 +136,7 @@ pub enum WaitReason {
     #[error("{kind}; the service is not restarted while there is no {} quorum; check the other nodes with kafka-node status --cluster", quorum_of(*.role))]
     HungWithoutQuorum { role: Role, kind: HangKind },
     #[error(
-        "{role} uses its former settings, because it did not start with the new ones: {cause}; correct the configuration, and run kafka-node apply"
+        "{role} uses its former settings, because it did not start with the new ones: {cause}; correct the cause, and run kafka-node apply, or in an upgrade: kafka-node upgrade resume"
     )]
     FormerSettings { role: Role, cause: String },
     #[error("kafka-node would {remedy}, but {why}")]
