@@ -3,8 +3,9 @@
 
 use super::endpoints::protocol_in;
 use super::security::SecurityPhase;
-use super::valid::{Config, Property};
+use super::valid::{Config, Node, Property};
 
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const SERVERS: &str = "anybody who reaches ZooKeeper could join its ensemble";
 const ZNODES: &str = "anybody who reaches ZooKeeper could make himself a super user";
 
@@ -31,10 +32,28 @@ pub fn cancelled(config: &Config) -> Vec<Cancelled> {
     for option in options.filter(|option| option.text == "-Dzookeeper.skipACL=yes") {
         found.push(Cancelled { setting: option.text.clone(), place: option.place.clone(), effect: ZNODES });
     }
+    found.extend(unsigned_tokens(node));
     // A controller inherits properties of the broker.
     found.sort_by_key(|it| it.setting.clone());
     found.dedup_by_key(|it| it.setting.clone());
     found
+}
+
+/// The listeners that offer OAuth without a class that checks the tokens. Kafka's default is one for tests.
+fn unsigned_tokens(node: &Node) -> Vec<Cancelled> {
+    let property = |key: &str| node.properties.iter().find(|it| it.key == key);
+    let of_listener = |name: &str| {
+        let prefix = format!("listener.name.{}.", name.to_lowercase());
+        let mechanisms = property(&format!("{prefix}{MECHANISMS}")).or_else(|| property(MECHANISMS))?;
+        let handler = format!("{prefix}oauthbearer.sasl.server.callback.handler.class");
+        let is_offered = mechanisms.value.split(',').any(|it| it.trim() == "OAUTHBEARER");
+        (is_offered && property(&handler).is_none()).then(|| Cancelled {
+            setting: format!("OAUTHBEARER without {handler}"),
+            place: mechanisms.place.clone(),
+            effect: "Kafka would accept a token without a signature, also for a super user",
+        })
+    };
+    node.listeners.iter().filter(|it| it.protocol.starts_with("SASL")).filter_map(|it| of_listener(&it.name)).collect()
 }
 
 fn effect_of(config: &Config, key: &str, value: &str) -> Option<&'static str> {

@@ -10,7 +10,7 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory, shutdown};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory, oauth, shutdown};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -98,6 +98,7 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     if node.is_combined() {
         controller::session_timeout(&mut file, memory::broker_heap(config, memory));
     }
+    oauth::check_signatures(&mut file, config, facts);
     for property in &node.properties {
         file.pass_through(&property.key, &property.value, &property.place);
     }

@@ -1,4 +1,4 @@
-//! Kafka 4 reads the keys and tokens of a login server only from URLs that a system property lists.
+//! What Kafka 4 needs besides, so that OAuth works as it did with Kafka 3.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,26 @@ use crate::config::{Config, why_unread};
 use crate::model::{Role, Version};
 
 use super::java_flags::reasoned;
+use super::properties::Properties;
 use super::{HostFacts, Reasoned};
 
 const OPTION: &str = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=";
-const KEYS: [&str; 2] = ["sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.token.endpoint.url"];
+const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const KEYS: [&str; 2] = [KEYS_URL, "sasl.oauthbearer.token.endpoint.url"];
 
-/// The option with the URLs in the operator's properties, unless he has set it himself.
+/// The default of two releases accepts a token with any signature (`DefaultJwtValidator`, CVE-2026-33557).
+pub(super) fn check_signatures(file: &mut Properties, config: &Config, facts: &HostFacts) {
+    let faulty = Version::new(&[4, 1, 0])..Version::new(&[4, 1, 2]);
+    let is_faulty = facts.kafka.kafka.as_deref().is_some_and(|release| faulty.contains(&Version::of(release)));
+    if is_faulty && config.this_node().properties.iter().any(|it| it.key.ends_with(KEYS_URL)) {
+        let class = "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator";
+        let why = "by default Kafka 4.1.0 and 4.1.1 do not check the signature of a token";
+        file.set_default("sasl.oauthbearer.jwt.validator.class", class, why);
+    }
+}
+
+/// Kafka 4 reads keys and tokens only from the URLs in this option. It gets those in the operator's properties, unless he
+/// has set it himself.
 pub(super) fn allowed_urls(role: Role, config: &Config, facts: &HostFacts) -> Option<Reasoned> {
     let needs_list = role != Role::ZooKeeper && Version::of(facts.kafka.kafka.as_deref()?).is_kafka_4_or_later();
     let is_set = config.jvm(role).1.iter().any(|option| option.text.starts_with(OPTION));

@@ -323,6 +323,13 @@ fn a_setting_that_cancels_a_promise_of_the_key_is_refused() {
         ("zookeeper.jvm_options = ['-Dzookeeper.skipACL=yes']", refused),
         ("zookeeper.properties.skipACL = 'yes'", refused),
         ("zookeeper.properties.quorum.auth.serverRequireSasl = false", refused),
+        ("P.sasl.enabled.mechanisms = 'PLAIN, OAUTHBEARER'", refused),
+        ("P.listener.name.sasl_ssl.sasl.enabled.mechanisms = 'PLAIN,OAUTHBEARER'", refused),
+        (
+            "P.sasl.enabled.mechanisms = 'PLAIN,OAUTHBEARER'\n\
+             P.listener.name.sasl_ssl.oauthbearer.sasl.server.callback.handler.class = 'site.Tokens'",
+            "",
+        ),
         (EVERYONE, "Warn open-without-acl"),
         (SET_ACL, ""),
     ] {
