@@ -53,7 +53,7 @@ const PLUGINS: [&str; 5] = [
 
 /// A property that Kafka does not define may be that of a plugin, unless it begins like one of the second list.
 const DEFINED: &str = include_str!("kafka_keys.txt");
-const DEFINED_PREFIXES: [&str; 3] = ["config.providers", "listener.name.", "zookeeper."];
+const DEFINED_PREFIXES: [&str; 5] = ["config.providers", "listener.name.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
 /// Whether controllers get the property `key`. `of_brokers` are the keys of all properties of the brokers.
 pub fn is_shared<'a>(key: &str, mut of_brokers: impl Iterator<Item = &'a str>) -> bool {

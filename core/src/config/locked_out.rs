@@ -1,7 +1,7 @@
 //! The properties with which a plugin connects to a listener that `[security] enabled` closes.
 
-use super::security::SecurityPhase;
-use super::valid::{Config, Node, Property};
+use super::security::{LISTENER, SecurityPhase, TIERED_LISTENER};
+use super::valid::{Config, Node, Property, value};
 
 /// Those of this node's broker. It is empty before the last phase, because the old listeners are open until then.
 pub fn properties(config: &Config) -> Vec<&Property> {
@@ -9,8 +9,13 @@ pub fn properties(config: &Config) -> Vec<&Property> {
     if config.security.phase != SecurityPhase::Closed || !node.roles.kafka {
         return Vec::new();
     }
+    let has_moved_tiered_client = value(&node.properties, TIERED_LISTENER) == Some(LISTENER);
     let is_locked_out = |Property { key, value, .. }: &&Property| match key.as_str() {
         "controller.quorum.bootstrap.servers" => false,
+        // The key gives that client TLS and a login, whatever name it has for the brokers.
+        _ if key.contains(".remote.log.metadata.") && key.ends_with("bootstrap.servers") && has_moved_tiered_client => {
+            !value.split(',').all(|server| has_port_of(node, server.trim()))
+        }
         _ if key.ends_with("bootstrap.servers") => value.split(',').any(|server| is_closed(config, server.trim())),
         _ if key.ends_with(".listener.name") => {
             !node.listeners.iter().any(|it| it.name.eq_ignore_ascii_case(value.trim()))
@@ -18,6 +23,11 @@ pub fn properties(config: &Config) -> Vec<&Property> {
         _ => false,
     };
     node.properties.iter().filter(is_locked_out).collect()
+}
+
+fn has_port_of(node: &Node, server: &str) -> bool {
+    let port = server.rsplit(':').next().and_then(|port| port.parse().ok());
+    node.listeners.iter().any(|it| [it.bind.port, it.advertised.port].map(Some).contains(&port))
 }
 
 /// Whether `server` is a broker of this cluster, with a port that it does not have.

@@ -30,12 +30,12 @@ pub const NODE_USER: &str = "kafka-node";
 pub const ADMIN_USER: &str = "admin";
 
 /// Name and protocol of the brokers' listener.
-const LISTENER: &str = "SASL_SSL";
+pub(super) const LISTENER: &str = "SASL_SSL";
 const PLACE: &str = "[security] enabled";
 const MAP: &str = "listener.security.protocol.map";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 const FIPS_OPTION: &str = "-Dzookeeper.fips-mode=";
-const TIERED_LISTENER: &str = "remote.log.metadata.manager.listener.name";
+pub(super) const TIERED_LISTENER: &str = "remote.log.metadata.manager.listener.name";
 const SET_ACL: &str = "zookeeper.set.acl";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -352,7 +352,7 @@ fn client_of_tiered_storage(security: &SecurityConfig, properties: &mut Vec<Prop
 pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), ConfigError> {
     let SecurityConfig { enabled, phase, .. } = config.security;
     let listeners = &config.this_node().listeners;
-    let old = Vec::from_iter(listeners.iter().filter(|it| it.protocol == "PLAINTEXT").map(|it| it.bind.port));
+    let old = Vec::from_iter(listeners.iter().filter(|it| it.protocol.ends_with("PLAINTEXT")).map(|it| it.bind.port));
     if phase > Open && listeners.iter().any(|it| it.name == LISTENER && old.contains(&it.bind.port)) {
         let what = "a running cluster needs the old and the secured port side by side: choose another [security] port";
         return Err(files.refuse(&[&["security", "port"], &["security", "enabled"]], what));

@@ -38,6 +38,8 @@ fn a_controller_gets_each_property_that_only_a_plugin_can_define() {
     };
     assert_eq!(has(&format!("{others}\n'client.quota.callback.class' = 'site.Quotas'")), [true, true, false, false]);
     assert_eq!(has(others), [false; 4]);
+    let of_bucket = rendered(secured("'rsm.config.key' = '${file:/only/on/brokers:key}'", Closed), Role::Controller);
+    assert!(!of_bucket.contains_key("rsm.config.key"));
 }
 
 #[test]
@@ -65,6 +67,33 @@ fn only_a_client_of_a_closed_listener_is_locked_out() {
         |phase| Vec::from_iter(locked_out::properties(&secured(properties, phase)).iter().map(|it| it.key.clone()));
     assert_eq!(keys(Closed), ["local.bootstrap.servers", "old.bootstrap.servers", "site.listener.name"]);
     assert_eq!(keys(Used), [""; 0]);
+
+    let tiered = |server: &str| {
+        let properties = format!(
+            "'remote.log.metadata.manager.listener.name' = 'PLAINTEXT'\n\
+             'rlmm.config.remote.log.metadata.common.client.bootstrap.servers' = '{server}'"
+        );
+        locked_out::properties(&secured(&properties, Closed)).len()
+    };
+    assert_eq!(["alias:9092", "alias:9094"].map(tiered), [1, 0]);
+}
+
+#[test]
+fn the_clients_of_a_listener_with_logins_but_without_tls_are_watched_before_it_closes() {
+    let properties = "listeners = 'PLAINTEXT://:9092,APPS://:9096'\n\
+                      'listener.security.protocol.map' = 'PLAINTEXT:PLAINTEXT,APPS:SASL_PLAINTEXT'";
+    assert_eq!(secured(properties, Used).security.closing_ports, [9092, 9096]);
+}
+
+#[test]
+fn each_release_checks_the_signatures_of_tokens() {
+    let is_set = |kafka: &str| {
+        let mut facts = facts("17.0.15");
+        facts.kafka.kafka = Some(kafka.to_owned());
+        let plan = make(config("", "'sasl.oauthbearer.jwks.endpoint.url' = 'https://login/keys'"), facts);
+        plan.service(Role::Kafka).expect("a broker").files[0].text.contains("oauthbearer.BrokerJwtValidator")
+    };
+    assert_eq!(["4.0.1", "4.1.0", "4.1.1", "4.1.2"].map(is_set), [false, true, true, false]);
 }
 
 #[test]
