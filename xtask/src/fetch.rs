@@ -326,6 +326,8 @@ pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansi
 pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 /// A client with librdkafka.
 pub const KCAT: Program = ("kcat", "kcat", "kcat");
+pub const KERBEROS: [Program; 2] =
+    [("krb5kdc", "krb5-kdc", "krb5-server"), ("kadmin.local", "krb5-admin-server", "krb5-server")];
 pub const MKFS_EXT4: Program = ("mkfs.ext4", "e2fsprogs", "e2fsprogs");
 pub const XFS_IO: Program = ("xfs_io", "xfsprogs", "xfsprogs");
 pub const QEMU: Program = ("/usr/bin/qemu-aarch64", "qemu-user", "qemu-user");

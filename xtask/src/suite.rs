@@ -17,7 +17,7 @@ use clap::{Args, ValueEnum};
 
 use crate::cargo::cargo;
 use crate::fetch::{
-    self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCAT, LINTIAN, MKFS_EXT4, RPMBUILD, XFS_IO,
+    self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GROFF, JOURNALCTL, KCAT, KERBEROS, LINTIAN, MKFS_EXT4, RPMBUILD, XFS_IO,
 };
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
@@ -268,7 +268,10 @@ impl<'a> Suite<'a> {
             Step::Kafka if self.all => return self.on_kafka(step, &["--skip", VARIANTS]),
             Step::Kafka => return self.on_kafka(step, &["--skip", VARIANTS, "--skip", LONG]),
             Step::Long => return self.on_kafka(step, &["--skip", VARIANTS, LONG]),
-            Step::Variants => return self.on_kafka(step, &[VARIANTS]),
+            Step::Variants => {
+                fetch::programs(task, &KERBEROS, "a test logs in with Kerberos")?;
+                return self.on_kafka(step, &[VARIANTS]);
+            }
             Step::Sim => return self.follow(step, &mut simulations(task, SIM_PERCENT)),
             Step::Schedules => return self.follow(step, &mut simulations(task, "100")),
             Step::Bed => testbed::short(task)?,

@@ -1,9 +1,11 @@
 //! The clusters that `cargo xtask test --long` runs: a lost and restored quorum, stops, faults, secured clusters,
 //! upgrades and the migration.
 
+mod addresses;
 mod aged;
 mod automation;
 mod combined;
+mod company;
 mod edits;
 mod emergencies;
 mod ensemble;
@@ -19,6 +21,8 @@ mod last_release;
 mod loopback;
 mod losses;
 mod migration;
+mod network;
+mod own_topics;
 mod plugins;
 mod power_cuts;
 mod recovery;

@@ -1,8 +1,10 @@
-//! One combined node with the plugins of a company.
+//! Plugins that fail with the next release, refuse a topic, or need their properties.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
+
+use serde_json::Value;
 
 use super::last_copy::records::Topic;
 use super::sick_broker::run;
@@ -12,59 +14,105 @@ use crate::cluster::claims::say;
 use crate::cluster::{JAVA_17, START, ready};
 use crate::server_jvm::provided;
 
-/// Kafka 3.9.1, with 4.4.0 beside it, and this property.
-fn start(net: &str, property: &str) -> Bed {
-    let mut bed = Bed::new(net, 1, JAVA_17, "[reboot]\nsettle = '0s'\n[controller]\ncombined = true\n");
+/// The variable of a release, and its version.
+pub type Release = (&'static str, &'static str);
+
+const KAFKA_2: Release = ("KAFKA_NODE_TEST_KAFKA_HOME", "2.6.0");
+pub const KAFKA_3: Release = ("KAFKA_NODE_TEST_KAFKA_3_HOME", "3.9.1");
+pub const KAFKA_4: Release = ("KAFKA_NODE_TEST_KAFKA_4_HOME", "4.4.0");
+pub const COMBINED: &str = "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\ncontroller.combined = true";
+const SETTLE: &str = "[reboot]\nsettle = '0s'";
+
+pub fn drop_in(bed: &Bed, name: &str, text: &str) {
+    let directory = bed.config().with_file_name("conf.d");
+    fs::create_dir_all(&directory).expect("a directory for drop-ins");
+    fs::write(directory.join(format!("{name}.toml")), text).expect("a drop-in");
+}
+
+/// The nodes run the first release, and have the second beside it. `site.jar` is on their class path.
+pub fn install(bed: &Bed, releases: [Release; 2]) {
     let beside = |name: &str| bed.config().with_file_name(name);
-    let [old, new] = ["KAFKA_NODE_TEST_KAFKA_3_HOME", "KAFKA_NODE_TEST_KAFKA_4_HOME"].map(provided);
-    for (home, name) in [(&old, "kafka"), (&old, "kafka-3.9.1"), (&new, "kafka-4.4.0")] {
-        symlink(home, beside(name)).expect("a release");
+    symlink(provided(releases[0].0), beside("kafka")).expect("a link");
+    for (home, version) in releases {
+        symlink(provided(home), beside(&format!("kafka-{version}"))).expect("a release");
     }
     let tool = |name: &str| Command::new(format!("{}/bin/{name}", provided(JAVA_17)));
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka/cluster/long/plugins/Site.java");
-    run(tool("javac").args(["-proc:none", "-cp", &format!("{old}/libs/*"), source, "-d"]).arg(beside("classes")));
+    let libraries = format!("{}/libs/*", provided(KAFKA_3.0));
+    run(tool("javac").args(["-proc:none", "-cp", &libraries, source, "-d"]).arg(beside("classes")));
     run(tool("jar").arg("cf").arg(beside("site.jar")).arg("-C").arg(beside("classes")).arg("."));
-    let text = format!(
-        "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[kafka]\nhome = {:?}\nheap = '384m'\nclass_path = [{:?}]\n[kafka.properties]\n{property}",
-        beside("kafka"),
-        beside("site.jar")
-    );
-    fs::create_dir(beside("conf.d")).expect("a directory for drop-ins");
-    fs::write(beside("conf.d/site.toml"), text).expect("a drop-in");
+    let text = format!("[kafka]\nhome = {:?}\nheap = '384m'\nclass_path = [{:?}]", beside("kafka"), beside("site.jar"));
+    drop_in(bed, "release", &text);
+}
+
+fn started(mut bed: Bed, releases: [Release; 2], kind: &str, properties: &str) -> Bed {
+    install(&bed, releases);
+    drop_in(&bed, "site", &format!("{kind}\n[kafka.properties]\n{properties}"));
     bed.start_all();
     bed
+}
+
+fn returns_to_the_former_release(net: &'static str, nodes: usize, kind: &str, releases: [Release; 2]) {
+    let [(_, old), (_, new)] = releases;
+    let properties = format!("'metric.reporters' = 'Site$Reporter'\n'site.licence' = '{old}'");
+    let bed = started(Bed::new(net, nodes, JAVA_17, SETTLE).with_one_member(), releases, kind, &properties);
+    let orders = Topic::create(net, "orders", 1, nodes as i16, &[]);
+    orders.write(20);
+    let (is_done, said) = say(&bed, 1, &["upgrade", "--to", new, "--yes"]);
+    assert!(!is_done && said.contains("the licence of the reporter"), "{said}\n{}", bed.story(1));
+    let has_gone_back = |status: &Value| waits_for(status, "former-settings");
+    let failed = bed.nodes().find(|n| has_gone_back(&bed.status(*n))).expect("a node that has gone back");
+    bed.until(failed, "back", START, |status| ready(status) && status["node"]["kafka_release"] == old);
+    orders.assert_replicated(20);
+    let (is_done, said) = say(&bed, 1, &["upgrade", "--back", "--yes"]);
+    assert!(is_done, "{said}\n{}", bed.story(failed));
+    bed.until(failed, "on its own release", START, |status| ready(status) && !has_gone_back(status));
+    orders.assert_replicated(20);
 }
 
 #[test]
 fn a_node_whose_plugin_fails_with_the_next_release_returns_to_the_former_one() {
     budget::take(2, 110);
-    let net = "127.0.105";
-    let bed = start(net, "'metric.reporters' = 'Site$Reporter'");
-    let orders = Topic::create(net, "orders", 1, 1, &[]);
-    orders.write(20);
-    let (is_done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes"]);
-    assert!(!is_done && said.contains("the licence of the reporter"), "{said}\n{}", bed.story(1));
-    bed.until(1, "back", START, |it| {
-        ready(it) && waits_for(it, "former-settings") && it["node"]["kafka_release"] == "3.9.1"
-    });
-    orders.assert_replicated(20);
-    let (is_done, said) = say(&bed, 1, &["upgrade", "--back", "--yes"]);
-    assert!(is_done, "{said}\n{}", bed.story(1));
-    bed.until(1, "on its own release", START, |it| ready(it) && !waits_for(it, "former-settings"));
-    orders.assert_replicated(20);
+    returns_to_the_former_release("127.0.105", 1, COMBINED, [KAFKA_3, KAFKA_4]);
 }
 
 mod variants {
     use super::*;
+    use crate::cluster::long::last_copy::separate_controller;
+
+    #[test]
+    fn one_of_two_brokers_returns_to_the_former_release() {
+        budget::take(2, 130);
+        returns_to_the_former_release("127.0.115", 2, COMBINED, [KAFKA_3, KAFKA_4]);
+    }
+
+    #[test]
+    fn a_broker_with_zookeeper_returns_to_the_former_release() {
+        budget::take(2, 110);
+        returns_to_the_former_release("127.0.116", 1, "", [KAFKA_2, KAFKA_3]);
+    }
+
+    #[test]
+    fn a_controller_in_its_own_jvm_starts_with_a_plugin_that_needs_a_property() {
+        budget::take(2, 30);
+        let bed = Bed::new("127.0.120", 1, JAVA_17, SETTLE);
+        let controller = separate_controller().replace("ROOT", &bed.node_dir(1).display().to_string());
+        let kind = format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[controller]\n{controller}");
+        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'log.policy.forbidden' = '!'";
+        assert!(say(&started(bed, [KAFKA_3, KAFKA_4], &kind, properties), 1, &["verify"]).0);
+    }
 
     #[test]
     fn why_names_a_policy_that_refuses_the_own_topic_and_a_stranger_that_has_created_it() {
         budget::take(2, 30);
         let net = "127.0.106";
-        let bed = start(net, "'create.topic.policy.class.name' = 'Site$Policy'");
-        assert!(bed.until_printed(1, "why", "own-topic-refused").contains("no underscore first"));
+        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'log.policy.forbidden' = '_'";
+        let bed = started(Bed::new(net, 1, JAVA_17, SETTLE), [KAFKA_3, KAFKA_4], COMBINED, properties);
+        assert!(bed.until_printed(1, "why", "own-topic-refused").contains("no _ first"));
         Topic::create(net, "__kafka_node", 1, 1, &[]);
         assert!(bed.until_printed(1, "why", "own-topic-shape").contains("--delete --topic __kafka_node;"));
         bed.until_printed(1, "check", "own-topic-shape");
+        let (is_ok, said) = say(&bed, 1, &["apply", "--dry-run"]);
+        assert!(!is_ok && said.contains("__kafka_node has no partition 1"), "{said}");
     }
 }

@@ -24,7 +24,7 @@ use crate::cluster::{JAVA_11, JAVA_17};
 const STAGES: Duration = Duration::from_secs(900);
 
 #[track_caller]
-fn run(bed: &Bed, command: &str, succeeds: bool, wanted: &str) -> String {
+pub fn run(bed: &Bed, command: &str, succeeds: bool, wanted: &str) -> String {
     let (is_ok, said) = say(bed, 1, &Vec::from_iter(command.split(' ')));
     assert!(is_ok == succeeds && said.contains(wanted), "{command}: {said}\n{}", bed.story(1));
     assert_no_secret(bed, &said);
@@ -38,7 +38,7 @@ pub fn set_key(bed: &Bed) {
 }
 
 pub fn create_bundles(bed: &Bed) {
-    run(bed, &format!("cert create --dir {}", certs(bed).display()), true, "kafkanode1");
+    run(bed, &format!("cert create --dir {}", certs(bed).display()), true, "Copy each bundle");
 }
 
 #[track_caller]

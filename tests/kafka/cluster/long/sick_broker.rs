@@ -4,7 +4,6 @@
 mod causes;
 mod cgroup;
 mod disk;
-mod network;
 mod story;
 
 use std::fs;

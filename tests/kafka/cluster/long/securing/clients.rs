@@ -38,7 +38,7 @@ pub fn java() -> Command {
     java
 }
 
-fn tool(arguments: &str) {
+pub fn tool(arguments: &str) {
     let output = java().args(arguments.split(' ')).stdin(Stdio::null()).output().expect("Java");
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
@@ -77,7 +77,8 @@ pub fn allow(bed: &Bed, name: &str) {
 
 #[tokio::main(flavor = "current_thread")]
 pub async fn create_topic(bed: &Bed) {
-    let topic = NewTopic { name: "t", partitions: 3, replicas: 3, configs: &[("min.insync.replicas", "2")] };
+    let (replicas, in_sync) = if bed.nodes().count() > 1 { (3, "2") } else { (1, "1") };
+    let topic = NewTopic { name: "t", partitions: 3, replicas, configs: &[("min.insync.replicas", in_sync)] };
     let config = bed.load(1).expect("valid");
     let (connector, port) = (Connector::of(&config), if config.security.enabled { 9094 } else { 9092 });
     until("a topic", async || {
@@ -92,9 +93,13 @@ pub struct Load(Child, BufReader<ChildStdout>);
 
 impl Load {
     pub fn start(bed: &Bed, port: u16, properties: &Path) -> Load {
+        Load::with(&[], bed, port, properties)
+    }
+
+    pub fn with(jvm_options: &[&str], bed: &Bed, port: u16, properties: &Path) -> Load {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka/cluster/long/securing/Load.java");
         let mut java = java();
-        java.arg(source).arg(servers(bed, port).join(",")).arg(properties);
+        java.args(jvm_options).arg(source).arg(servers(bed, port).join(",")).arg(properties);
         let mut child = java.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Java");
         let output = BufReader::new(child.stdout.take().expect("a pipe"));
         let (mut load, mut line) = (Load(child, output), String::new());

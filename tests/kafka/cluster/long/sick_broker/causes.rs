@@ -8,10 +8,10 @@ use nix::fcntl::posix_fallocate;
 use tempfile::NamedTempFile;
 
 use super::cgroup::{Cgroup, is_version_2};
-use super::network::{NET, Network};
 use super::story::{Story, Topic, has_shortage};
 use super::{NODES, default_bed, run};
 use crate::cluster::JAVA_17;
+use crate::cluster::long::network::{NET, Network};
 use crate::cluster::long::securing::clients::java;
 use crate::server_jvm::provided;
 

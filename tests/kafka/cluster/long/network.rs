@@ -1,41 +1,62 @@
-//! A network namespace for each node, so that each has its own counters. A fourth has the bridge and the clients.
+//! A network namespace for each node, with its own addresses, firewall and counters. A further one has the bridge and the clients.
 
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use super::{NODES, run};
+use super::sick_broker::run;
 use crate::cluster::bed::{Bed, program};
 
 /// It has no route to the outside.
 pub const NET: &str = "10.0.4";
+/// The same for IPv6. A node's number follows it.
+pub const NET_6: &str = "fd00:4::";
 
 pub struct Network {
     bridge: Namespace,
-    nodes: [Namespace; 3],
+    nodes: Vec<Namespace>,
+    /// The `/etc/hosts` of all nodes.
+    hosts: PathBuf,
 }
 
 impl Network {
-    /// From now on, the supervisors and commands of the bed run in their namespaces.
+    /// From now on, the supervisors and commands of the bed run in their namespaces. Each has both kinds of address.
     pub fn create(bed: &Bed) -> Network {
         let bridge = Namespace::create();
         bridge.run("ip link add br0 address 02:00:00:00:00:fe up type bridge");
         bridge.run(&format!("ip addr add {NET}.254/24 dev br0"));
-        let nodes = NODES.map(|n| {
+        let hosts = bed.config().with_file_name("hosts");
+        fs::copy("/etc/hosts", &hosts).expect("the names");
+        let node = |n| {
             let node = Namespace::create();
             bridge.run(&format!("ip link add node{n} type veth peer name eth0 netns {}", node.0.id()));
             bridge.run(&format!("ip link set node{n} master br0 up"));
             node.run(&format!("ip addr add {NET}.{n}/24 dev eth0"));
+            node.run(&format!("ip addr add {NET_6}{n}/64 dev eth0 nodad"));
             node.run("ip link set eth0 up");
             let script = bed.node_dir(n).join("enter");
-            let text = format!("#!/bin/sh\nexec nsenter {} '{}' \"$@\"\n", node.option(), program().display());
-            fs::write(&script, text).expect("a script");
+            let with_names = format!("mount --bind {} /etc/hosts && exec \"$0\" \"$@\"", hosts.display());
+            let enter = format!("nsenter {} unshare --mount sh -c '{with_names}'", node.option());
+            fs::write(&script, format!("#!/bin/sh\nexec {enter} '{}' \"$@\"\n", program().display()))
+                .expect("a script");
             fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("an executable");
             bed.install(n, &script);
             node
-        });
-        Network { bridge, nodes }
+        };
+        let nodes = bed.nodes().map(node).collect();
+        Network { bridge, nodes, hosts }
+    }
+
+    /// Gives the nodes these lines of `/etc/hosts`, after those of the machine.
+    pub fn name(&self, lines: &str) {
+        fs::write(&self.hosts, fs::read_to_string("/etc/hosts").expect("the names") + "\n" + lines).expect("written");
+    }
+
+    #[track_caller]
+    pub fn run(&self, n: usize, words: &str) {
+        self.nodes[n - 1].run(words);
     }
 
     pub fn client(&self, command: &Command) -> Command {
@@ -46,14 +67,18 @@ impl Network {
 
     /// Drops a fifth of the packets that arrive at node `n`.
     pub fn lose_packets(&self, n: usize) {
-        let node = &self.nodes[n - 1];
-        node.run("nft add table ip loss");
-        node.run("nft add chain ip loss incoming { type filter hook input priority 0 ; }");
-        node.run("nft add rule ip loss incoming iifname eth0 numgen random mod 5 0 drop");
+        self.drop_packets(n, "numgen random mod 5 0");
+    }
+
+    /// Drops the packets that arrive at node `n` and meet this condition of nftables.
+    pub fn drop_packets(&self, n: usize, condition: &str) {
+        self.run(n, "nft add table inet loss");
+        self.run(n, "nft add chain inet loss incoming { type filter hook input priority 0 ; }");
+        self.run(n, &format!("nft add rule inet loss incoming iifname eth0 {condition} drop"));
     }
 
     pub fn heal(&self, n: usize) {
-        self.nodes[n - 1].run("nft delete table ip loss");
+        self.run(n, "nft delete table inet loss");
     }
 }
 
