@@ -98,17 +98,26 @@ mod variants {
         let bed = Bed::new("127.0.120", 1, JAVA_17, SETTLE);
         let controller = separate_controller().replace("ROOT", &bed.node_dir(1).display().to_string());
         let kind = format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[controller]\n{controller}");
-        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'log.policy.forbidden' = '!'";
+        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'client.policy.forbidden' = '!'";
         assert!(say(&started(bed, [KAFKA_3, KAFKA_4], &kind, properties), 1, &["verify"]).0);
     }
 
-    #[test]
-    fn why_names_a_policy_that_refuses_the_own_topic_and_a_stranger_that_has_created_it() {
+    fn with_policy(net: &str) -> Bed {
         budget::take(2, 30);
-        let net = "127.0.106";
-        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'log.policy.forbidden' = '_'";
-        let bed = started(Bed::new(net, 1, JAVA_17, SETTLE), [KAFKA_3, KAFKA_4], COMBINED, properties);
-        assert!(bed.until_printed(1, "why", "own-topic-refused").contains("no _ first"));
+        let properties = "'create.topic.policy.class.name' = 'Site$Policy'\n'client.policy.forbidden' = '_'";
+        started(Bed::new(net, 1, JAVA_17, SETTLE), [KAFKA_3, KAFKA_4], COMBINED, properties)
+    }
+
+    #[test]
+    fn why_names_a_policy_that_refuses_the_own_topic() {
+        assert!(with_policy("127.0.106").until_printed(1, "why", "own-topic-refused").contains("no _ first"));
+    }
+
+    /// The policy lets the other client be quicker than kafka-node.
+    #[test]
+    fn why_names_an_own_topic_that_another_client_has_created() {
+        let net = "127.0.122";
+        let bed = with_policy(net);
         Topic::create(net, "__kafka_node", 1, 1, &[]);
         assert!(bed.until_printed(1, "why", "own-topic-shape").contains("--delete --topic __kafka_node;"));
         bed.until_printed(1, "check", "own-topic-shape");

@@ -33,7 +33,7 @@ public class Site {
         private String forbidden;
 
         public void configure(Map<String, ?> properties) {
-            forbidden = properties.get("log.policy.forbidden").toString();
+            forbidden = properties.get("client.policy.forbidden").toString();
         }
 
         public void validate(RequestMetadata request) {
