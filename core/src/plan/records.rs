@@ -38,6 +38,12 @@ impl Voter {
         }
         bytes
     }
+
+    /// The same, and that it supports kraft.version 0 to 1, as VotersRecord and UpdateRaftVoter have it.
+    pub fn encoded_with_versions(&self) -> Vec<u8> {
+        let no_tagged_fields = [0];
+        [&self.encoded()[..], &0_i16.to_be_bytes(), &1_i16.to_be_bytes(), &no_tagged_fields].concat()
+    }
 }
 
 /// The content of [`FIRST_SNAPSHOT`], as `kafka-storage.sh format --initial-controllers` writes it.
@@ -55,8 +61,8 @@ pub(crate) fn snapshot_frame(time: i64) -> [(Option<u8>, Vec<u8>); 2] {
 
 /// The control records that make a quorum a dynamic one of these `voters`.
 pub(crate) fn dynamic_quorum(voters: &[Voter]) -> [(Option<u8>, Vec<u8>); 2] {
-    // Each voter supports kraft.version 0 to 1; neither that range nor the voter has tagged fields.
-    let each = voters.iter().flat_map(|voter| [&voter.encoded()[..], &[0, 0, 0, 1, 0, 0]].concat());
+    // No voter has tagged fields.
+    let each = voters.iter().flat_map(|voter| [voter.encoded_with_versions(), vec![0]].concat());
     let list = Vec::from_iter(unsigned(voters.len() + 1).into_iter().chain(each));
     [control(KRAFT_VERSION, &[0, 1]), control(KRAFT_VOTERS, &list)]
 }

@@ -24,6 +24,7 @@ use crate::config::{Config, Running};
 use crate::jvm::former::Record;
 use crate::machine::chosen_logins;
 use crate::machine::chosen_security::{self, in_phase};
+use crate::membership::voters::change::store_listeners;
 use crate::model::ObjectionCode::{FilesInvalid, SecuredOtherwise};
 use crate::model::{BrokerId, Objection, RegistrationOutcome, Role};
 use crate::preflight::{self, Examiner, Occasion, Summary, plan_here};
@@ -191,7 +192,9 @@ async fn at_controllers(config: &Config) -> Result<Option<String>, String> {
     if config.is_dynamic(Role::Controller)
         && let Some(id) = quorum::voter_without(&controllers, &config.controller.listener.name).await?
     {
-        return Err(format!("the quorum has not stored the port {port} of the controller {id} yet"));
+        let waits = format!("the quorum has not stored the port {port} of the controller {id} yet");
+        store_listeners(config, id).await.map_err(|error| format!("{waits}: {error}"))?;
+        return Err(waits);
     }
     Ok(None)
 }

@@ -1,4 +1,4 @@
-//! Adds and removes voters of a dynamic quorum (Kafka 3.9 and later). `membership::voters` calls it.
+//! Adds, updates and removes voters of a dynamic quorum (Kafka 3.9 and later). `membership::voters` calls it.
 //!
 //! Absent on purpose: whether a change is safe, which Kafka does not check either. A request that fails may have taken
 //! effect, so the caller reads the quorum again after each.
@@ -15,6 +15,7 @@ use super::controller::Controller;
 
 const ADD_RAFT_VOTER: (i16, i16) = (80, 0);
 const REMOVE_RAFT_VOTER: (i16, i16) = (81, 0);
+const UPDATE_RAFT_VOTER: (i16, i16) = (82, 0);
 const UNREGISTER_CONTROLLER: (i16, i16) = (94, 0);
 const CONTROLLER_ID_NOT_REGISTERED: i16 = 136;
 const CORRELATION: i32 = 1;
@@ -27,6 +28,12 @@ pub async fn add(leader: &Controller, cluster: &str, voter: &Voter, limit: Durat
 
 pub async fn remove(leader: &Controller, cluster: &str, id: i32, directory: DirectoryId) -> Result<(), String> {
     change(leader, REMOVE_RAFT_VOTER, &[&compact_text(cluster), &id.to_be_bytes()[..], &directory.0].concat()).await
+}
+
+/// Lets the `leader` of `epoch` store the listeners of `voter`.
+pub async fn update(leader: &Controller, cluster: &str, epoch: i32, voter: &Voter) -> Result<(), String> {
+    let fields = [&compact_text(cluster), &epoch.to_be_bytes()[..], &voter.encoded_with_versions()].concat();
+    change(leader, UPDATE_RAFT_VOTER, &fields).await
 }
 
 /// Lets `leader` forget a controller that has no vote (Kafka 4.4).
@@ -50,6 +57,7 @@ impl Reply {
     fn into_result(self) -> Result<(), String> {
         match self.code {
             0 => Ok(()),
+            code if self.message.is_empty() => Err(format!("the active controller replied with {}", error_code(code))),
             code => Err(format!("the active controller replied with {}: {}", error_code(code), self.message)),
         }
     }
@@ -62,7 +70,8 @@ async fn send(leader: &Controller, api: (i16, i16), fields: &[u8]) -> Result<Rep
     let mut fields = Fields::of(&reply, CORRELATION)?;
     fields.tags()?;
     fields.int("the throttle time")?;
-    let (code, message) = (fields.short("the error code")?, fields.compact_text("the error message")?);
+    let code = fields.short("the error code")?;
+    let message = if api == UPDATE_RAFT_VOTER { &[] } else { fields.compact_text("the error message")? };
     let message: String = String::from_utf8_lossy(message).chars().filter(|c| !c.is_control()).take(200).collect();
     Ok(Reply { code, message })
 }

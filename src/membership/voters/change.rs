@@ -51,6 +51,24 @@ pub async fn change_voter(config: &Config, id: i32, adds: bool) -> Result<Option
     }
 }
 
+/// Lets the quorum store the listeners that `config` gives the voter `id`. The caller must have reached it there.
+///
+/// A controller reports them unaided, but in Kafka 3.9 only if it has no fetch in flight when a timer ends. On an idle
+/// quorum that can take many minutes.
+pub async fn store_listeners(config: &Config, id: i32) -> Result<(), String> {
+    let (controllers, cluster) = (Controller::all(config), config.cluster_id().unwrap_or_default());
+    let (leader, quorum) = quorum::describe(&controllers).await?;
+    let directory = quorum.voters.iter().find(|voter| voter.id == id).and_then(|voter| voter.directory);
+    let node = config.nodes_with(Role::Controller).find(|node| node.controller == id);
+    let voter = Voter::of(
+        config,
+        node.ok_or("this node's configuration lacks that controller")?,
+        directory.ok_or("it is no longer a voter")?,
+    );
+    let sent = timeout(LIMIT, voters::update(leader, cluster, quorum.epoch, &voter)).await;
+    sent.map_err(|_| "the active controller did not respond in time")?
+}
+
 pub async fn has_vote(config: &Config, id: i32) -> Result<bool, String> {
     let (_, quorum) = quorum::leader(&Controller::all(config), LIMIT).await.ok_or("no controller is active")?;
     Ok(quorum.voters.iter().any(|voter| voter.id == id))
