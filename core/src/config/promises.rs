@@ -3,9 +3,10 @@
 
 use super::endpoints::protocol_in;
 use super::security::SecurityPhase;
-use super::valid::{Config, Node, Property};
+use super::valid::{Config, Node, Property, value};
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const SERVERS: &str = "anybody who reaches ZooKeeper could join its ensemble";
 const ZNODES: &str = "anybody who reaches ZooKeeper could make himself a super user";
 
@@ -39,21 +40,44 @@ pub fn cancelled(config: &Config) -> Vec<Cancelled> {
     found
 }
 
-/// The listeners that offer OAuth without a class that checks the tokens. Kafka's default is one for tests.
+/// The listeners that offer OAuth, but do not check the signature of a token.
 fn unsigned_tokens(node: &Node) -> Vec<Cancelled> {
     let property = |key: &str| node.properties.iter().find(|it| it.key == key);
     let of_listener = |name: &str| {
         let prefix = format!("listener.name.{}.", name.to_lowercase());
         let mechanisms = property(&format!("{prefix}{MECHANISMS}")).or_else(|| property(MECHANISMS))?;
-        let handler = format!("{prefix}oauthbearer.sasl.server.callback.handler.class");
         let is_offered = mechanisms.value.split(',').any(|it| it.trim() == "OAUTHBEARER");
-        (is_offered && property(&handler).is_none()).then(|| Cancelled {
-            setting: format!("OAUTHBEARER without {handler}"),
+        let flaw = flaw_of_oauth(&node.properties, &prefix).filter(|_| is_offered)?;
+        Some(Cancelled {
+            setting: format!("OAUTHBEARER {flaw}"),
             place: mechanisms.place.clone(),
-            effect: "Kafka would accept a token without a signature, also for a super user",
+            effect: "Kafka could accept a token without a signature, also for a super user",
         })
     };
     node.listeners.iter().filter(|it| it.protocol.starts_with("SASL")).filter_map(|it| of_listener(&it.name)).collect()
+}
+
+/// Kafka's default handler is one for tests. Without keys its real one refuses to start, or in some releases from 4.1 on
+/// accepts any signature (`DefaultJwtValidator`).
+fn flaw_of_oauth(properties: &[Property], listener_prefix: &str) -> Option<String> {
+    let of_mechanism = format!("{listener_prefix}oauthbearer.");
+    let setting = |key: &str| {
+        let mut values = [&of_mechanism, listener_prefix, ""].into_iter();
+        values.find_map(|prefix| value(properties, &format!("{prefix}{key}"))).map(str::trim)
+    };
+    let is_of_kafka = |class: &str| class.starts_with("org.apache.kafka.");
+    let handler_key = format!("{of_mechanism}sasl.server.callback.handler.class");
+    let Some(handler) = value(properties, &handler_key).map(str::trim) else {
+        return Some(format!("without {handler_key}"));
+    };
+    if !is_of_kafka(handler) {
+        return None;
+    }
+    if handler.contains("Unsecured") {
+        return Some(format!("with {handler}"));
+    }
+    let has_own_validator = setting("sasl.oauthbearer.jwt.validator.class").is_some_and(|class| !is_of_kafka(class));
+    (!has_own_validator && setting(KEYS_URL).is_none_or(str::is_empty)).then(|| format!("without {KEYS_URL}"))
 }
 
 fn effect_of(config: &Config, key: &str, value: &str) -> Option<&'static str> {

@@ -316,6 +316,14 @@ fn a_setting_that_cancels_a_promise_of_the_key_is_refused() {
     let cluster = Secured::new();
     cluster.after("cert create; mkdir conf.d");
     let refused = "Refuse security-cancelled";
+    const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
+    let oauth = |handler: &str, key: &str| {
+        format!(
+            "P.sasl.enabled.mechanisms = 'PLAIN,OAUTHBEARER'\nP.{key} = 'site'\n\
+             P.listener.name.sasl_ssl.oauthbearer.sasl.server.callback.handler.class = \
+             'org.apache.kafka.common.security.oauthbearer.{handler}'"
+        )
+    };
     for (line, expected) in [
         ("kafka.properties.authorizer.class.name = ''", refused),
         ("kafka.properties.zookeeper.set.acl = false", refused),
@@ -330,6 +338,12 @@ fn a_setting_that_cancels_a_promise_of_the_key_is_refused() {
              P.listener.name.sasl_ssl.oauthbearer.sasl.server.callback.handler.class = 'site.Tokens'",
             "",
         ),
+        (&oauth("internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler", "any"), refused),
+        (&oauth(VALIDATOR, "sasl.oauthbearer.jwks.endpoint.url"), ""),
+        (&oauth(VALIDATOR, "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.jwks.endpoint.url"), ""),
+        (&oauth(VALIDATOR, "sasl.oauthbearer.jwt.validator.class"), ""),
+        (&oauth(VALIDATOR, "listener.name.other.sasl.oauthbearer.jwks.endpoint.url"), refused),
+        (&oauth(VALIDATOR, "sasl.oauthbearer.jwks.url"), refused),
         (EVERYONE, "Warn open-without-acl"),
         (SET_ACL, ""),
     ] {
