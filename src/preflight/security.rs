@@ -72,13 +72,21 @@ pub(super) fn promises(case: &Case<'_>) -> Vec<Finding> {
 
 /// Refuses to close a listener that a plugin uses. On a node that is secured already, that is only a warning.
 pub(super) fn plugin_clients(case: &Case<'_>) -> Vec<Finding> {
-    let weight = if case.occasion == Occasion::LaterPhase { Weight::Refuse } else { Weight::Warn };
+    let (config, is_ahead) = (&case.plan.config, case.occasion == Occasion::LaterPhase);
+    let weight = if is_ahead { Weight::Refuse } else { Weight::Warn };
+    let fixed = if is_ahead { locked_out::addresses_of_tiered_client(config) } else { Vec::new() };
+    let of_tiered_client = |Property { key, place, .. }: &Property| {
+        let text = format!("{place}: with {key}, tiered storage cannot follow its listener to the secured port");
+        let remedy = "if it names this cluster, remove it: Kafka then takes the address of that listener";
+        Finding::new(weight, "plugin-locked-out", text, remedy)
+    };
     let finding = |Property { key, value, place }: &Property| {
         let text = format!("{place}: {key}={value} names a listener that [security] enabled closes");
         let remedy = "give that client the secured listener, a login and the trust store, or a TLS listener of its own";
         Finding::new(weight, "plugin-locked-out", text, remedy)
     };
-    locked_out::properties(&case.plan.config).into_iter().map(finding).collect()
+    let others = locked_out::properties(config).into_iter().filter(|it| !fixed.contains(it));
+    others.map(finding).chain(fixed.iter().copied().map(of_tiered_client)).collect()
 }
 
 pub(super) fn mistakes(case: &Case<'_>) -> Vec<Finding> {

@@ -9,13 +9,11 @@ pub fn properties(config: &Config) -> Vec<&Property> {
     if config.security.phase != SecurityPhase::Closed || !node.roles.kafka {
         return Vec::new();
     }
-    let has_moved_tiered_client = value(&node.properties, TIERED_LISTENER) == Some(LISTENER);
-    let is_locked_out = |Property { key, value, .. }: &&Property| match key.as_str() {
+    let of_tiered_client = addresses_of_tiered_client(config);
+    let is_locked_out = |property @ Property { key, value, .. }: &&Property| match key.as_str() {
         "controller.quorum.bootstrap.servers" => false,
         // The key gives that client TLS and a login, whatever name it has for the brokers.
-        _ if key.contains(".remote.log.metadata.") && key.ends_with("bootstrap.servers") && has_moved_tiered_client => {
-            !value.split(',').all(|server| has_port_of(node, server.trim()))
-        }
+        _ if of_tiered_client.contains(property) => !value.split(',').all(|server| has_port_of(node, server.trim())),
         _ if key.ends_with("bootstrap.servers") => value.split(',').any(|server| is_closed(config, server.trim())),
         _ if key.ends_with(".listener.name") => {
             !node.listeners.iter().any(|it| it.name.eq_ignore_ascii_case(value.trim()))
@@ -23,6 +21,15 @@ pub fn properties(config: &Config) -> Vec<&Property> {
         _ => false,
     };
     node.properties.iter().filter(is_locked_out).collect()
+}
+
+/// The addresses that the operator has given the client of tiered storage, if the key moves that to the secured listener.
+/// None of them is right in all phases: the client gets TLS and its login in the middle of the change.
+pub fn addresses_of_tiered_client(config: &Config) -> Vec<&Property> {
+    let properties = &config.this_node().properties;
+    let is_moved = value(properties, TIERED_LISTENER) == Some(LISTENER);
+    let is_address = |key: &str| key.contains(".remote.log.metadata.") && key.ends_with("bootstrap.servers");
+    properties.iter().filter(|it| is_moved && is_address(&it.key)).collect()
 }
 
 fn has_port_of(node: &Node, server: &str) -> bool {

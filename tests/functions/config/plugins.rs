@@ -73,9 +73,10 @@ fn only_a_client_of_a_closed_listener_is_locked_out() {
             "'remote.log.metadata.manager.listener.name' = 'PLAINTEXT'\n\
              'rlmm.config.remote.log.metadata.common.client.bootstrap.servers' = '{server}'"
         );
-        locked_out::properties(&secured(&properties, Closed)).len()
+        let config = secured(&properties, Closed);
+        (locked_out::properties(&config).len(), locked_out::addresses_of_tiered_client(&config).len())
     };
-    assert_eq!(["alias:9092", "alias:9094"].map(tiered), [1, 0]);
+    assert_eq!(["alias:9092", "alias:9094"].map(tiered), [(1, 1), (0, 1)]);
 }
 
 #[test]
