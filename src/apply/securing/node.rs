@@ -190,7 +190,7 @@ async fn at_controllers(config: &Config) -> Result<Option<String>, String> {
         }
     }
     if config.is_dynamic(Role::Controller)
-        && let Some(id) = quorum::voter_without(&controllers, &config.controller.listener.name).await?
+        && let Some(id) = quorum::voter_without(&controllers, &config.controller.listener.name, port).await?
     {
         let waits = format!("the quorum has not stored the port {port} of the controller {id} yet");
         store_listeners(config, id).await.map_err(|error| format!("{waits}: {error}"))?;

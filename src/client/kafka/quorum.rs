@@ -76,9 +76,13 @@ pub async fn describe(controllers: &[Controller]) -> Result<(&Controller, Quorum
     }
 }
 
-/// A voter for which a dynamic quorum has stored no `listener` with this name. A controller that connects by that name
-/// could not find it.
-pub(crate) async fn voter_without(controllers: &[Controller], listener: &str) -> Result<Option<i32>, String> {
+/// A voter for which a dynamic quorum has stored no `listener` with this name and `port`. A controller that connects by
+/// that name could not find it.
+pub(crate) async fn voter_without(
+    controllers: &[Controller],
+    listener: &str,
+    port: u16,
+) -> Result<Option<i32>, String> {
     const WHAT: &str = "the endpoints of the voters";
     let (leader, request) = (leading(controllers, EXCHANGE_LIMIT).await?, describe_request(DESCRIBE_DIRECTORIES));
     let reply = timeout(EXCHANGE_LIMIT * 2, leader.send(&request)).await.ok().and_then(Result::ok);
@@ -90,8 +94,9 @@ pub(crate) async fn voter_without(controllers: &[Controller], listener: &str) ->
     for _ in 0..fields.compact(WHAT)? {
         let id = fields.int(WHAT)?;
         for _ in 0..fields.compact(WHAT)? {
-            let (name, _host, _port) = (fields.compact_text(WHAT)?, fields.compact_text(WHAT)?, fields.short(WHAT)?);
-            quorum.voters.retain(|voter| voter.id != id || name != listener.as_bytes());
+            let (name, _host) = (fields.compact_text(WHAT)?, fields.compact_text(WHAT)?);
+            let is_stored = u16::from_be_bytes(fields.take(WHAT)?) == port && name == listener.as_bytes();
+            quorum.voters.retain(|voter| voter.id != id || !is_stored);
             fields.tags()?;
         }
         fields.tags()?;
