@@ -78,7 +78,7 @@ impl StartGuard {
         if let Some(verdict) = self.memory.repeated(begun) {
             return verdict.map(explain);
         }
-        let survey = survey(config, site, asks_cluster, self.known(config), inquire);
+        let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire);
         self.learn(config, survey.known);
         let holdings = survey.holdings.clone();
         let now = self.now();
@@ -124,8 +124,8 @@ impl StartGuard {
         }
         if permit.unsearched > 0 {
             let text = format!(
-                "{} of the replicas were not compared with their leaders, because those or the disks did not respond in \
-                 time; if the broker truncates them, kafka-node has no copy",
+                "{} of the replicas were not compared with their leaders, because those could not be asked or the \
+                 disks were slow; if the broker truncates them, kafka-node has no copy",
                 permit.unsearched
             );
             journal.say(Priority::Warning, text);
@@ -167,7 +167,7 @@ pub(crate) fn is_alarm(cause: &ExitCause) -> bool {
 
 /// The finding of `kafka-node check` if the broker would wait. Blocks.
 pub(crate) fn finding(config: &Config, site: &Site, inquire: Inquire) -> Option<Finding> {
-    let survey = survey(config, site, true, stored(config), inquire);
+    let survey = survey(config, site, Purpose::Forecast, stored(config), inquire);
     memory::forecast(candidate(config), survey).map(|hold| findings::of(config, &hold, site.metadata.as_deref()))
 }
 
@@ -180,8 +180,18 @@ fn stored(config: &Config) -> Known {
     serde_json::from_slice(&fs::read(file(config)).unwrap_or_default()).unwrap_or_default()
 }
 
-fn survey(config: &Config, site: &Site, asks_cluster: bool, known: Known, inquire: Inquire) -> Survey {
-    let error = match inquire(config, Inquiry::Start { site: site.clone(), asks_cluster, known }) {
+#[derive(Clone, Copy)]
+enum Purpose {
+    Start { asks_cluster: bool },
+    Forecast,
+}
+
+fn survey(config: &Config, site: &Site, purpose: Purpose, known: Known, inquire: Inquire) -> Survey {
+    let (asks_cluster, is_forecast) = match purpose {
+        Purpose::Start { asks_cluster } => (asks_cluster, false),
+        Purpose::Forecast => (true, true),
+    };
+    let error = match inquire(config, Inquiry::Start { site: site.clone(), asks_cluster, known, is_forecast }) {
         Ok(Report::Start(survey)) => return survey,
         Ok(Report::Witnesses(_) | Report::Resigned) => "the reply does not fit the request".to_owned(),
         Err(error) => error,

@@ -47,14 +47,13 @@ pub enum Inquiry {
         site: Site,
         asks_cluster: bool,
         known: Known,
+        /// No start follows, so the leaders need not tell what it would truncate.
+        #[serde(default)]
+        is_forecast: bool,
     },
     /// What all nodes show about the metadata, except for those of `new` brokers. A running broker shows only whether it
     /// has partitions, so it is asked only for that.
-    Witnesses {
-        site: Site,
-        new: Vec<BrokerId>,
-        asks_running: bool,
-    },
+    Witnesses { site: Site, new: Vec<BrokerId>, asks_running: bool },
     /// This node's controller is empty, and about to join the others, which have no quorum.
     Resignation,
 }
@@ -105,9 +104,9 @@ impl Site {
 pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Report, String> {
     let config = config.clone();
     let answer = async move || match inquiry {
-        Inquiry::Start { site, asks_cluster, known } => {
+        Inquiry::Start { site, asks_cluster, known, is_forecast } => {
             let node = NodeData::read(&config, &site)?;
-            Ok(Report::Start(survey(&config, &site, node, known, asks_cluster).await))
+            Ok(Report::Start(survey(&config, &site, node, known, asks_cluster, is_forecast).await))
         }
         Inquiry::Witnesses { mut site, new, asks_running } => {
             // A disk of the broker may be gone or hang, and must not hold back the quorum member.
@@ -162,7 +161,14 @@ impl NodeData {
     }
 }
 
-async fn survey(config: &Config, site: &Site, node: NodeData, known: Known, asks_cluster: bool) -> Survey {
+async fn survey(
+    config: &Config,
+    site: &Site,
+    node: NodeData,
+    known: Known,
+    asks_cluster: bool,
+    is_forecast: bool,
+) -> Survey {
     let broker = config.this_node().broker;
     let expected = node.copy.as_ref().map(|copy| copy.image.partitions_of(broker, false));
     let own = OwnDisks {
@@ -173,7 +179,7 @@ async fn survey(config: &Config, site: &Site, node: NodeData, known: Known, asks
         expected: expected.map(|all| all.into_iter().map(|state| state.id).collect()),
         holdings: node.holdings.clone(),
     };
-    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None };
+    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, is_forecast };
     evidence::survey(&mut sources, own, known, asks_cluster).await
 }
 
@@ -184,6 +190,7 @@ struct NodeSources<'a> {
     origin: Instant,
     /// Stays `None` with ZooKeeper, whose client finds a server itself.
     quorum: Option<Quorum>,
+    is_forecast: bool,
 }
 
 impl Sources for NodeSources<'_> {
@@ -262,6 +269,9 @@ impl Sources for NodeSources<'_> {
     }
 
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
+        if self.is_forecast {
+            return Comparison { tails: Vec::new(), unanswered: 0 };
+        }
         tails::tails_to_truncate(self.config, &self.node.inventory, replicas, limit).await
     }
 }
