@@ -58,7 +58,8 @@ fn every_link_of_the_manual_works_in_both_packages() {
         let (mut links, mut broken) = (0, Vec::new());
         for page in pages.filter(|path| path.extension().is_some_and(|end| end == "md")) {
             let text = std::fs::read_to_string(&page).expect("a page");
-            let targets = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+            let outside_code_blocks: String = text.split("```").step_by(2).collect();
+            let targets = outside_code_blocks.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
             for target in targets.filter(|target| !target.is_empty() && !target.contains("://")) {
                 links += 1;
                 let is_there = page.with_file_name(target).is_file();
