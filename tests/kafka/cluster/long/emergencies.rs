@@ -134,6 +134,8 @@ fn replicas_that_do_not_catch_up(mut bed: Bed, net: &str) {
     bed.start_all();
     clients.create("orders", 3, &[]);
     clients.fill("orders", 100, 1000);
+    // The nodes of a new cluster are ready before they have published their first presence.
+    is_healthy(&bed);
     let (follower, rolled) =
         (clients.leader("orders", 0) % 3 + 1, run(&bed, 1, "roll restart --because test", true, ""));
     shows_nothing_new(&bed, &rolled);
