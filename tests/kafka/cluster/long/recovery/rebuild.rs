@@ -90,7 +90,8 @@ fn loses_all_metadata_twice(bed: &mut Bed) {
     assert!(found.contains(unknown), "{found}");
     let restored = format!("360 records, 0 aborted, offset 42, retention 987654321, {acls} ACLs; {LATER_TOPICS}");
     assert_eq!(client(bed, 1, "restored"), restored);
-    bed.nodes().for_each(|n| _ = bed.until(n, "ready", START, ready));
+    // The other nodes are not ready until `apply` has added them to the quorum.
+    bed.nodes().for_each(|n| _ = bed.until(n, "a ready broker", START, |s| s["services"]["kafka"]["state"] == "ready"));
     let said = run(bed, 1, "recover --restore-retention --yes", true, "short      retention.ms           43200000");
     assert!(!said.contains("raised "), "the client has set that limit: {said}");
     bed.until_printed(1, "recover --restore-retention --dry-run", "nothing to do");
