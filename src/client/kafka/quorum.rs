@@ -83,11 +83,14 @@ pub(crate) async fn voter_without(
     listener: &str,
     port: u16,
 ) -> Result<Option<i32>, String> {
-    const WHAT: &str = "the endpoints of the voters";
     let (leader, request) = (leading(controllers, EXCHANGE_LIMIT).await?, describe_request(DESCRIBE_DIRECTORIES));
     let reply = timeout(EXCHANGE_LIMIT * 2, leader.send(&request)).await.ok().and_then(Result::ok);
-    let reply = reply.ok_or("the active controller does not describe the quorum")?;
-    let mut fields = Fields::of(&reply, CORRELATION)?;
+    parse_voter_without(&reply.ok_or("the active controller does not describe the quorum")?, listener, port)
+}
+
+fn parse_voter_without(reply: &[u8], listener: &str, port: u16) -> Result<Option<i32>, String> {
+    const WHAT: &str = "the endpoints of the voters";
+    let mut fields = Fields::of(reply, CORRELATION)?;
     let ControllerOutcome::Leads(mut quorum) = read_quorum(&mut fields, true)? else {
         return Err("the active controller has changed".to_owned());
     };
@@ -454,6 +457,21 @@ mod tests {
         assert_eq!(parse(LEADER), seen(2, 1, 19, [15, 0, 24, 18]));
         assert_eq!(parse(LEADER_3), seen(3, 3, 18, [451, 448, 0, 453]));
         assert_eq!(parse(FOLLOWER), Ok(ControllerOutcome::Follows));
+    }
+
+    #[test]
+    fn a_stored_listener_counts_only_with_its_name_and_its_port() {
+        // Version 2: the leader 7 is the only voter, and has the listener QUORUM on port 40000.
+        let id = 7_i32.to_be_bytes();
+        let partition = [&[0; 6][..], &[1], &id, &1_i32.to_be_bytes(), &[0; 8]].concat();
+        let voters = [&[2][..], &id, &[9; 16], &[0; 24], &[0]].concat();
+        let nodes = [&[2][..], &id, b"\x02\x07QUORUM\x02h", &40_000_u16.to_be_bytes(), &[0, 0]].concat();
+        let head = b"\0\0\0\x01\0\0\0\x01\x02\x13__cluster_metadata\x02";
+        let body = [&head[..], &partition, &voters, &[1, 0, 0], &nodes, &[0]].concat();
+        let reply = [&(body.len() as u32).to_be_bytes()[..], &body].concat();
+        assert_eq!(parse_voter_without(&reply, "QUORUM", 40_000), Ok(None));
+        assert_eq!(parse_voter_without(&reply, "QUORUM", 9094), Ok(Some(7)));
+        assert_eq!(parse_voter_without(&reply, "CONTROLLER", 40_000), Ok(Some(7)));
     }
 
     fn leader_of(id: i32, epoch: i32, high_watermark: i64, caught_up: &[(i32, u64)]) -> (i32, ControllerOutcome) {
