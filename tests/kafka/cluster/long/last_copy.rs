@@ -150,6 +150,7 @@ mod variants {
         let mut bed = Bed::new(net, 3, JAVA_11, "[watchdog]\nenabled = false").with_one_member();
         bed.start_all();
         survivors::the_fullest_one_leads(&mut bed, net, survivors::while_the_leader_stalls);
+        survivors::check_names_a_loss_while_a_leader_stalls(&mut bed, net);
     }
 
     #[test]

@@ -115,6 +115,27 @@ fn a_deleted_directory_of_the_last_replica_in_sync_erases_nothing(bed: &mut Bed,
     log.assert_replicated(200);
 }
 
+/// Broker 3 is behind in one topic, whose leader does not respond, and loses the last replica in sync of another.
+pub fn check_names_a_loss_while_a_leader_stalls(bed: &mut Bed, net: &'static str) {
+    let behind = Topic::create(net, "behind", 1, 3, &[("unclean.leader.election.enable", "true")]);
+    let lost = Topic::create(net, "lost", 1, 3, &[]);
+    [&behind, &lost].into_iter().for_each(|topic| topic.write(10));
+    stop_first_broker(bed);
+    stop(bed, 2);
+    lost.until("only the third broker in sync", |seen| seen.in_sync == [BrokerId(3)]);
+    stop(bed, 3);
+    for disk in ["kafka-a", "kafka-b"] {
+        let _ = fs::remove_dir_all(bed.node_dir(3).join(disk).join("lost-0"));
+    }
+    bed.start(2);
+    let leader = pid_of(&bed.until(2, "ready", START, ready), "kafka").expect("a broker") as u32;
+    behind.until("the second broker as leader", |seen| seen.leader == Some(BrokerId(2)));
+    signal(leader, Signal::SIGSTOP);
+    let (passes, said) = say(bed, 3, &["check"]);
+    signal(leader, Signal::SIGCONT);
+    assert!(!passes && said.contains(HELD), "{said}");
+}
+
 /// Broker 3 loses its replica as the last one in sync, and a partition that has no other replica.
 pub fn an_override_counts_once_and_each_loss_is_reported(bed: &mut Bed, net: &'static str) {
     let given_up = Topic::create(net, "given-up", 1, 3, &[("min.insync.replicas", "1")]);
