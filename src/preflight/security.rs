@@ -72,7 +72,8 @@ pub(super) fn promises(case: &Case<'_>) -> Vec<Finding> {
 
 /// Refuses to close a listener that a plugin uses. On a node that is secured already, that is only a warning.
 pub(super) fn plugin_clients(case: &Case<'_>) -> Vec<Finding> {
-    let (config, is_ahead) = (&case.plan.config, case.occasion == Occasion::LaterPhase);
+    let config = &case.plan.config;
+    let is_ahead = case.occasion == Occasion::LaterPhase;
     let weight = if is_ahead { Weight::Refuse } else { Weight::Warn };
     let fixed = if is_ahead { locked_out::addresses_of_tiered_client(config) } else { Vec::new() };
     let of_tiered_client = |Property { key, place, .. }: &Property| {

@@ -47,7 +47,10 @@ fn unsigned_tokens(node: &Node) -> Vec<Cancelled> {
         let prefix = format!("listener.name.{}.", name.to_lowercase());
         let mechanisms = property(&format!("{prefix}{MECHANISMS}")).or_else(|| property(MECHANISMS))?;
         let is_offered = mechanisms.value.split(',').any(|it| it.trim() == "OAUTHBEARER");
-        let flaw = flaw_of_oauth(&node.properties, &prefix).filter(|_| is_offered)?;
+        if !is_offered {
+            return None;
+        }
+        let flaw = flaw_of_oauth(&node.properties, &prefix)?;
         Some(Cancelled {
             setting: format!("OAUTHBEARER {flaw}"),
             place: mechanisms.place.clone(),
@@ -62,12 +65,12 @@ fn unsigned_tokens(node: &Node) -> Vec<Cancelled> {
 fn flaw_of_oauth(properties: &[Property], listener_prefix: &str) -> Option<String> {
     let of_mechanism = format!("{listener_prefix}oauthbearer.");
     let setting = |key: &str| {
-        let mut values = [&of_mechanism, listener_prefix, ""].into_iter();
-        values.find_map(|prefix| value(properties, &format!("{prefix}{key}"))).map(str::trim)
+        let prefixes = [&of_mechanism, listener_prefix, ""];
+        prefixes.into_iter().find_map(|prefix| value(properties, &format!("{prefix}{key}")))
     };
     let is_of_kafka = |class: &str| class.starts_with("org.apache.kafka.");
     let handler_key = format!("{of_mechanism}sasl.server.callback.handler.class");
-    let Some(handler) = value(properties, &handler_key).map(str::trim) else {
+    let Some(handler) = value(properties, &handler_key) else {
         return Some(format!("without {handler_key}"));
     };
     if !is_of_kafka(handler) {

@@ -97,8 +97,10 @@ fn parse_voter_without(reply: &[u8], listener: &str, port: u16) -> Result<Option
     for _ in 0..fields.compact(WHAT)? {
         let id = fields.int(WHAT)?;
         for _ in 0..fields.compact(WHAT)? {
-            let (name, _host) = (fields.compact_text(WHAT)?, fields.compact_text(WHAT)?);
-            let is_stored = u16::from_be_bytes(fields.take(WHAT)?) == port && name == listener.as_bytes();
+            let name = fields.compact_text(WHAT)?;
+            let _host = fields.compact_text(WHAT)?;
+            let stored_port = u16::from_be_bytes(fields.take(WHAT)?);
+            let is_stored = name == listener.as_bytes() && stored_port == port;
             quorum.voters.retain(|voter| voter.id != id || !is_stored);
             fields.tags()?;
         }

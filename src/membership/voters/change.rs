@@ -26,7 +26,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Gives the controller `id` a vote, or removes it. Returns what that waits for; `None` if the quorum has changed.
 pub async fn change_voter(config: &Config, id: i32, adds: bool) -> Result<Option<String>, String> {
-    let (controllers, cluster) = (Controller::all(config), config.cluster_id().unwrap_or_default());
+    let controllers = Controller::all(config);
+    let cluster = config.cluster_id().unwrap_or_default();
     let mut sent = None;
     loop {
         // The removal of the leader causes an election.
@@ -56,7 +57,8 @@ pub async fn change_voter(config: &Config, id: i32, adds: bool) -> Result<Option
 /// A controller reports them unaided, but in Kafka 3.9 only if it has no fetch in flight when a timer ends. On an idle
 /// quorum that can take many minutes.
 pub async fn store_listeners(config: &Config, id: i32) -> Result<(), String> {
-    let (controllers, cluster) = (Controller::all(config), config.cluster_id().unwrap_or_default());
+    let controllers = Controller::all(config);
+    let cluster = config.cluster_id().unwrap_or_default();
     let (leader, quorum) = quorum::describe(&controllers).await?;
     let directory = quorum.voters.iter().find(|voter| voter.id == id).and_then(|voter| voter.directory);
     let node = config.nodes_with(Role::Controller).find(|node| node.controller == id);
