@@ -26,6 +26,13 @@ fn stop_first_broker(bed: &mut Bed) {
     bed.start(1);
 }
 
+/// Deletes the directory of `partition` on node `n`, whichever disk has it.
+fn remove_replica(bed: &Bed, n: usize, partition: &str) {
+    for disk in ["kafka-a", "kafka-b"] {
+        let _ = fs::remove_dir_all(bed.node_dir(n).join(disk).join(partition));
+    }
+}
+
 /// The plan of `recover` for `log-0`, as node 2 prints it.
 fn plan(bed: &Bed, options: &[&str]) -> Value {
     let (_, said) = say(bed, 2, &[&["recover", "--dry-run", "--json"], options].concat());
@@ -97,9 +104,7 @@ fn a_deleted_directory_of_the_last_replica_in_sync_erases_nothing(bed: &mut Bed,
     stop(bed, 2);
     log.until("only the third broker in sync", |seen| seen.in_sync == [BrokerId(3)]);
     stop(bed, 3);
-    for disk in ["kafka-a", "kafka-b"] {
-        let _ = fs::remove_dir_all(bed.node_dir(3).join(disk).join("log-0"));
-    }
+    remove_replica(bed, 3, "log-0");
     delay_broker(bed, 1, false);
     bed.until(1, "ready", START, ready);
     [2, 3].into_iter().for_each(|n| bed.start(n));
@@ -124,9 +129,7 @@ pub fn check_names_a_loss_while_a_leader_stalls(bed: &mut Bed, net: &'static str
     stop(bed, 2);
     lost.until("only the third broker in sync", |seen| seen.in_sync == [BrokerId(3)]);
     stop(bed, 3);
-    for disk in ["kafka-a", "kafka-b"] {
-        let _ = fs::remove_dir_all(bed.node_dir(3).join(disk).join("lost-0"));
-    }
+    remove_replica(bed, 3, "lost-0");
     bed.start(2);
     let leader = pid_of(&bed.until(2, "ready", START, ready), "kafka").expect("a broker") as u32;
     behind.until("the second broker as leader", |seen| seen.leader == Some(BrokerId(2)));
@@ -145,10 +148,8 @@ pub fn an_override_counts_once_and_each_loss_is_reported(bed: &mut Bed, net: &'s
     stop(bed, 2);
     given_up.until("only the third broker in sync", |seen| seen.in_sync == [BrokerId(3)]);
     stop(bed, 3);
-    for disk in ["kafka-a", "kafka-b"].map(|name| bed.node_dir(3).join(name)) {
-        for name in ["given-up-0", "single-0", "single-1", "single-2"] {
-            let _ = fs::remove_dir_all(disk.join(name));
-        }
+    for partition in ["given-up-0", "single-0", "single-1", "single-2"] {
+        remove_replica(bed, 3, partition);
     }
     bed.start(3);
     let held = bed.until(3, "held back or ready", START, |s| waits_for(s, HELD) || ready(s));
