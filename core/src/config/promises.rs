@@ -64,10 +64,8 @@ fn unsigned_tokens(node: &Node) -> Vec<Cancelled> {
 /// accepts any signature (`DefaultJwtValidator`).
 fn flaw_of_oauth(properties: &[Property], listener_prefix: &str) -> Option<String> {
     let of_mechanism = format!("{listener_prefix}oauthbearer.");
-    let setting = |key: &str| {
-        let prefixes = [&of_mechanism, listener_prefix, ""];
-        prefixes.into_iter().find_map(|prefix| value(properties, &format!("{prefix}{key}")))
-    };
+    let setting =
+        |key: &str, prefixes: &[&str]| prefixes.iter().find_map(|prefix| value(properties, &format!("{prefix}{key}")));
     let is_of_kafka = |class: &str| class.starts_with("org.apache.kafka.");
     let handler_key = format!("{of_mechanism}sasl.server.callback.handler.class");
     let Some(handler) = value(properties, &handler_key) else {
@@ -79,8 +77,14 @@ fn flaw_of_oauth(properties: &[Property], listener_prefix: &str) -> Option<Strin
     if handler.contains("Unsecured") {
         return Some(format!("with {handler}"));
     }
-    let has_own_validator = setting("sasl.oauthbearer.jwt.validator.class").is_some_and(|class| !is_of_kafka(class));
-    (!has_own_validator && setting(KEYS_URL).is_none_or(str::is_empty)).then(|| format!("without {KEYS_URL}"))
+    // Kafka ignores this key behind the prefix of the mechanism (`ConfigurationUtils.getConfiguredInstance`).
+    match setting("sasl.oauthbearer.jwt.validator.class", &[listener_prefix, ""]) {
+        Some(validator) if !is_of_kafka(validator) => return None,
+        Some(validator) if validator.ends_with(".ClientJwtValidator") => return Some(format!("with {validator}")),
+        Some(_) | None => {}
+    }
+    let keys_url = setting(KEYS_URL, &[&of_mechanism, listener_prefix, ""]);
+    keys_url.is_none_or(str::is_empty).then(|| format!("without {KEYS_URL}"))
 }
 
 fn effect_of(config: &Config, key: &str, value: &str) -> Option<&'static str> {

@@ -324,6 +324,12 @@ fn a_setting_that_cancels_a_promise_of_the_key_is_refused() {
              'org.apache.kafka.common.security.oauthbearer.{handler}'"
         )
     };
+    let with_keys_and = |class: &str| {
+        let keys = oauth(VALIDATOR, "sasl.oauthbearer.jwks.endpoint.url");
+        format!(
+            "{keys}\nP.sasl.oauthbearer.jwt.validator.class = 'org.apache.kafka.common.security.oauthbearer.{class}'"
+        )
+    };
     for (line, expected) in [
         ("kafka.properties.authorizer.class.name = ''", refused),
         ("kafka.properties.zookeeper.set.acl = false", refused),
@@ -344,6 +350,10 @@ fn a_setting_that_cancels_a_promise_of_the_key_is_refused() {
         (&oauth(VALIDATOR, "sasl.oauthbearer.jwt.validator.class"), ""),
         (&oauth(VALIDATOR, "listener.name.other.sasl.oauthbearer.jwks.endpoint.url"), refused),
         (&oauth(VALIDATOR, "sasl.oauthbearer.jwks.url"), refused),
+        (&oauth(VALIDATOR, "listener.name.sasl_ssl.sasl.oauthbearer.jwt.validator.class"), ""),
+        (&oauth(VALIDATOR, "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.jwt.validator.class"), refused),
+        (&with_keys_and("BrokerJwtValidator"), ""),
+        (&with_keys_and("ClientJwtValidator"), refused),
         (EVERYONE, "Warn open-without-acl"),
         (SET_ACL, ""),
     ] {
