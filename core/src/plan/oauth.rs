@@ -11,6 +11,8 @@ use super::{HostFacts, Reasoned};
 
 const OPTION: &str = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=";
 const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
+const DEFAULT_VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator";
 const KEYS: [&str; 2] = [KEYS_URL, "sasl.oauthbearer.token.endpoint.url"];
 
 /// The default of two releases accepts a token with any signature (`DefaultJwtValidator`, CVE-2026-33557).
@@ -20,7 +22,13 @@ pub(super) fn check_signatures(file: &mut Properties, config: &Config, facts: &H
     if is_faulty && config.this_node().properties.iter().any(|it| it.key.ends_with(KEYS_URL)) {
         let class = "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator";
         let why = "by default Kafka 4.1.0 and 4.1.1 do not check the signature of a token";
-        file.set_default("sasl.oauthbearer.jwt.validator.class", class, why);
+        file.set_default(VALIDATOR, class, why);
+        // A file that repeats Kafka's default must not bring the fault back.
+        for property in &config.this_node().properties {
+            if property.key.ends_with(VALIDATOR) && property.value.trim() == DEFAULT_VALIDATOR {
+                file.own(&property.key, class, why);
+            }
+        }
     }
 }
 

@@ -23,8 +23,8 @@ pub(super) struct Properties {
 }
 
 impl Properties {
-    /// Sets a value that kafka-node decides. The configuration refuses an operator's property with the same key, and
-    /// [`Properties::pass_through`] ignores it.
+    /// Sets a value that kafka-node decides. [`Properties::pass_through`] ignores an operator's property with the same
+    /// key, and for most such keys the configuration refuses it.
     pub fn own(&mut self, key: &str, value: impl Into<String>, why: impl Into<String>) {
         self.put(Property { key: key.into(), value: value.into(), why: why.into(), owned: true });
     }

@@ -98,6 +98,24 @@ fn each_release_checks_the_signatures_of_tokens() {
 }
 
 #[test]
+fn a_file_that_repeats_the_faulty_default_gets_the_check_of_signatures_too() {
+    for prefix in ["", "listener.name.apps."] {
+        let line =
+            format!("{prefix}sasl.oauthbearer.jwt.validator.class=org.apache.kafka.common.security.oauthbearer.");
+        let class_in = |kafka: &str| {
+            let mut facts = facts("17.0.15");
+            facts.kafka.kafka = Some(kafka.to_owned());
+            let own = format!("'{}DefaultJwtValidator'", line.replace('=', "' = '"));
+            let plan =
+                make(config("", &format!("'sasl.oauthbearer.jwks.endpoint.url' = 'https://login/keys'\n{own}")), facts);
+            let text = &plan.service(Role::Kafka).expect("a broker").files[0].text;
+            text.lines().find_map(|it| it.strip_prefix(&line)).expect("the property").to_owned()
+        };
+        assert_eq!(["4.1.1", "4.1.2"].map(class_in), ["BrokerJwtValidator", "DefaultJwtValidator"], "{line}");
+    }
+}
+
+#[test]
 fn kafka_4_may_read_the_keys_of_the_login_server() {
     const OPTION: &str = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=";
     let allowed = |kafka: &str, more: &str| {
