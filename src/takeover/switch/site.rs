@@ -189,11 +189,21 @@ async fn await_kafka_node(config: &Config, operator: &mut impl Operator) -> Resu
             None
         }
         Err(_) => {
-            let state = SystemPrograms(CLUSTER_TIMEOUT).run(&["systemctl", "is-active", UNIT]);
-            state.is_ok_and(|answer| answer.out.trim() == "failed").then_some(Err(Failure::UnitFailed))
+            let output_of = |command: &[&str]| SystemPrograms(CLUSTER_TIMEOUT).run(command).ok().map(|it| it.out);
+            has_unit_failed(output_of).then_some(Err(Failure::UnitFailed))
         }
     };
     poll_forever(PAUSE, look).await
+}
+
+/// After exit code 75 systemd waits for a second and starts the unit again, so its state never becomes "failed".
+fn has_unit_failed(mut output_of: impl FnMut(&[&str]) -> Option<String>) -> bool {
+    let mut says = |verb: &[&str], text: &str| {
+        output_of(&[&["systemctl"], verb, &[UNIT]].concat()).is_some_and(|output| output.trim() == text)
+    };
+    says(&["is-active"], "failed")
+        || (says(&["show", "--property=SubState"], "SubState=auto-restart")
+            && says(&["show", "--property=ExecMainStatus"], "ExecMainStatus=75"))
 }
 
 fn in_sync(report: &StatusReport) -> bool {
@@ -212,5 +222,23 @@ async fn await_old(config: &Config, operator: &mut impl Operator) {
             shown = waiting_for;
         }
         sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_unit_that_systemd_retries_has_failed_unless_it_has_only_crashed() {
+        let has_failed = |state: &str, sub_state: &str, exit: u8| {
+            has_unit_failed(|command| match command {
+                [_, "is-active", _] => Some(format!("{state}\n")),
+                [_, "show", "--property=SubState", _] => Some(format!("SubState={sub_state}\n")),
+                _ => Some(format!("ExecMainStatus={exit}\n")),
+            })
+        };
+        assert!(has_failed("failed", "failed", 78) && has_failed("activating", "auto-restart", 75));
+        assert!(!has_failed("activating", "auto-restart", 1) && !has_failed("activating", "start", 75));
     }
 }
