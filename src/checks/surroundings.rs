@@ -27,6 +27,7 @@ use crate::machine::background::{Pending, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, meminfo};
 use crate::machine::mounts::{mount_of, mounts};
+use crate::machine::own_directories::is_created_by_unit;
 use crate::machine::programs::{self, Programs};
 use crate::machine::unit_environment;
 use crate::machine::unit_environment::{DROP_INS, UNITS};
@@ -333,6 +334,7 @@ pub fn closed_paths(config: &Config, user: &str) -> Vec<ClosedPath> {
     let data = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |it| (Some(role), it)));
     let log = data_log_dir(config).filter(|_| config.this_node().roles.zookeeper).map(|it| (Some(Role::ZooKeeper), it));
     let own = [("[paths] state_dir", &config.paths.state_dir), ("[paths] runtime_dir", &config.paths.runtime_dir)];
+    let own = own.into_iter().filter(|(_, path)| !is_created_by_unit(config, path));
     let own = own.map(|(key, path)| (None, (key, path.clone())));
     let closed = data.chain(log).chain(own).filter_map(|(role, (key, path))| {
         let above = path.ancestors().skip(1).find_map(|above| denied(above, ENTER));

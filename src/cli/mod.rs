@@ -32,6 +32,7 @@ mod reset;
 mod roll;
 mod run;
 mod setup;
+mod setup_directories;
 mod setup_unit;
 mod status;
 mod stop;
@@ -266,6 +267,9 @@ Exit codes:
     /// Do the steps of setup that the request on stdin names; only kafka-node-setup@.service runs this command
     #[command(hide = true)]
     SetupUnit,
+    /// Create the missing directories of the supervisor; only kafka-node-directories.service runs this command
+    #[command(hide = true)]
+    SetupDirectories,
     /// Create and renew the certificates and passwords of the nodes
     ///
     /// Each node needs its bundle for [security] enabled. The command works offline, also on a machine that is no node,
@@ -546,6 +550,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Init(args) => init::init(&line.source.resolve(), &args),
         Command::Setup(args) => setup::setup_from_files(&line.source, args),
         Command::SetupUnit => setup_unit::serve(line.source.resolve()),
+        Command::SetupDirectories => setup_directories::create(line.source.resolve()),
         Command::Cert(args) => cert::cert(&line.source.resolve(), &args),
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => with_config(&line.source, |config| takeover::takeover(&config, args)),

@@ -4,7 +4,7 @@
 //! The check runs once for each Java, version and set of options. A successful result is stored in `cache_dir`, so that
 //! later starts need no check.
 //!
-//! Effects: runs `bin/java` with a time limit, in a directory below `cache_dir`; writes only there.
+//! Effects: runs `bin/java` with a time limit, in a directory below `cache_dir` or a temporary one; writes only there.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -17,12 +17,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use nix::unistd::{AccessFlags, access};
+
 use crate::config::{HIDDEN, masked};
 use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec};
 
 use super::atomic_write::{Durability, write_whole};
 use super::programs::run;
+use super::scratch::Scratch;
 
 /// Time limit for one check. It takes 0.1 s, but longer on a machine that is busy booting.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -57,12 +60,16 @@ impl std::error::Error for JvmOptionsError {}
 /// deprecated options, one line each, with the service that they concern.
 pub fn check_jvm_options(plan: &Plan) -> Result<Vec<(Role, String)>, JvmOptionsError> {
     let directory = plan.config.paths.cache_dir.join(PROOF);
-    // Without the cache directory, each start repeats the check, which takes 0.2 s.
-    let _ = fs::create_dir_all(&directory);
+    // Java refuses a GC log that it cannot write. Without the cache, each start repeats the check, which takes 0.2 s.
+    let has_cache = fs::create_dir_all(&directory).is_ok() && access(&directory, AccessFlags::W_OK).is_ok();
     let mut found = Vec::new();
     for service in &plan.services {
         let warnings = match stored(plan, service, &directory) {
             Some(warnings) => warnings,
+            // If there is no temporary directory either, the JVM's own start is the check.
+            None if !has_cache => {
+                Scratch::create().map_or(Ok(Vec::new()), |scratch| check_jvm_options_in(plan, service, &scratch.0))?
+            }
             None => {
                 let warnings = run_jvm(service, &directory)?;
                 store(plan, service, &directory, &warnings);

@@ -26,6 +26,7 @@ pub(crate) mod names;
 pub mod node_config;
 pub(crate) mod node_lock;
 pub(crate) mod node_release;
+pub(crate) mod own_directories;
 pub mod proc;
 pub(crate) mod process_counters;
 pub(crate) mod processes;

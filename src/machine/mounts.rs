@@ -89,8 +89,8 @@ pub(crate) fn awaited(root: &HostRoot, config: &Config) -> Option<String> {
         JavaHome::Auto => root.variable("JAVA_HOME").map(PathBuf::from),
     };
     let upgraded = chosen_release(config).map(|it| release_directory(&config.kafka.home, &it.kafka));
-    let Paths { state_dir, cache_dir, log_dir, .. } = &config.paths;
-    let always = [&config.kafka.home, state_dir, cache_dir, log_dir];
+    let Paths { state_dir, log_dir, .. } = &config.paths;
+    let always = [&config.kafka.home, state_dir, log_dir];
     let mut needed = always.into_iter().chain(&java).chain(&upgraded).chain(&config.zookeeper.home);
     needed.find_map(|path| above_or_behind_link(&not_mounted(root, path), path))
 }

@@ -89,7 +89,7 @@ impl fmt::Display for StartError {
         match self {
             StartError::Directory { key, path, error } => write!(
                 f,
-                "cannot create [paths] {key} {}: {error}\n  help: create it for the user of kafka-node (as root: install -d -o kafka DIRECTORY, or systemd-tmpfiles --create)",
+                "cannot create [paths] {key} {}: {error}\n  help: create it for the user of kafka-node (as root: install -d -o kafka DIRECTORY)",
                 path.display()
             ),
             StartError::AlreadyRunning { pid, how } => {
@@ -131,9 +131,9 @@ impl NodeLock {
     /// Creates missing directories of `[paths]`, and locks the node.
     pub fn create(config: &Config) -> Result<NodeLock, StartError> {
         let paths = &config.paths;
-        let directories =
-            [("runtime_dir", &paths.runtime_dir), ("state_dir", &paths.state_dir), ("cache_dir", &paths.cache_dir)];
-        for (key, path) in directories {
+        // Without a cache, starts are only slower.
+        let _ = fs::create_dir_all(&paths.cache_dir);
+        for (key, path) in [("runtime_dir", &paths.runtime_dir), ("state_dir", &paths.state_dir)] {
             fs::create_dir_all(path).map_err(|error| StartError::Directory { key, path: path.clone(), error })?;
         }
         NodeLock::acquire(&paths.state_dir)

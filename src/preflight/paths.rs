@@ -1,5 +1,5 @@
-//! Checks whether a supervisor could create and use its own directories, without doing so. It exits with 78 if it
-//! cannot (`machine::node_lock`, `report::ask`, `jvm::run_file`).
+//! Checks whether a supervisor could create and use its own directories, without doing so. It exits if it cannot
+//! (`machine::node_lock`, `report::ask`, `jvm::run_file`), but does without a cache.
 //!
 //! Effects: reads the modes of these directories and of some files in them, and the unit.
 
@@ -18,6 +18,7 @@ use crate::config::Paths;
 use crate::jvm::RunFile;
 use crate::machine::host::{HostRoot, as_root};
 use crate::machine::node_lock::{READ_ONLY_HELP, lock_file};
+use crate::machine::own_directories::is_created_by_unit;
 use crate::plan::Plan;
 use crate::report::ask::SOCKET_NAME;
 
@@ -39,7 +40,9 @@ pub(super) fn own_directories(case: &Case<'_>) -> Vec<Finding> {
     let (is_in_service, occasion) = (case.examiner.is_in_service, case.occasion);
     case.within(QUERY_LIMIT, move |plan| {
         let rights = if is_in_service { Rights::Own } else { rights_outside(plan, occasion) };
-        findings(&plan.config.paths, &rights)
+        // A reload does not start the unit again.
+        let has_unit = !is_in_service && !surroundings::unit_of(&HostRoot::machine(), &plan.config).is_empty();
+        findings(&plan.config.paths, &rights, |path| has_unit && is_created_by_unit(&plan.config, path))
     })
 }
 
@@ -57,7 +60,7 @@ fn rights_outside(plan: &Plan, occasion: Occasion) -> Rights {
     }
 }
 
-fn findings(paths: &Paths, rights: &Rights) -> Vec<Finding> {
+fn findings(paths: &Paths, rights: &Rights, is_created: impl Fn(&Path) -> bool) -> Vec<Finding> {
     let Paths { runtime_dir, state_dir, cache_dir, .. } = paths;
     // The survey of `check` judges the modes of these two directories for root, and has a command that corrects them.
     let for_directories = if let Rights::OfUser(_) = rights { &Rights::Unknown } else { rights };
@@ -77,13 +80,17 @@ fn findings(paths: &Paths, rights: &Rights) -> Vec<Finding> {
     ];
     let finding = |(key, path, checked): (&str, &PathBuf, Result<(), String>)| {
         let text = format!("the supervisor cannot use [paths] {key} {}: {}", path.display(), checked.err()?);
+        if key == "cache_dir" {
+            let remedy = "create it for the service's user; without it, starts are slower";
+            return Some(Finding::new(Weight::Warn, "path-unusable", text, remedy));
+        }
         let remedy = match access(path, AccessFlags::W_OK) {
             Err(Errno::EROFS) => READ_ONLY_HELP,
             Ok(()) | Err(_) => "make it a directory that the service's user can write, or choose another path",
         };
         Some(Finding::new(Weight::Refuse, "path-unusable", text, remedy))
     };
-    checked.into_iter().filter_map(finding).collect()
+    checked.into_iter().filter(|(_, path, checked)| checked.is_err() && !is_created(path)).filter_map(finding).collect()
 }
 
 /// A missing directory is created, with those above it.

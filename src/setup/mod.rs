@@ -38,6 +38,7 @@ use crate::checks::surroundings;
 use crate::config::{Config, Source, load_as, rewritten};
 use crate::machine::host::{HostRoot, releases};
 use crate::machine::node_lock::TAKEOVER_RECORD;
+use crate::machine::own_directories::{PRIVATE_MODE, RUNTIME_MODE};
 use crate::machine::programs::Programs;
 use crate::model::Version;
 use crate::plan::separate_metadata_dir;
@@ -56,11 +57,6 @@ use step::Action;
 
 /// Timeout of one program. Unpacking a release takes 5 s, but minutes on a slow disk.
 pub(crate) const PROGRAM_LIMIT: Duration = Duration::from_secs(600);
-/// Mode of the directories for records, logs and partitions: the service can write, and its group can read.
-const PRIVATE_MODE: u32 = 0o750;
-/// Mode of the runtime directory, the same as in `tmpfiles.d`. `kafka-node status` of any user must reach the control
-/// socket, which has its own mode.
-const RUNTIME_MODE: u32 = 0o755;
 
 /// The options of the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

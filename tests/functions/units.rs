@@ -6,10 +6,11 @@ use std::path::Path;
 /// The part of the service's unit that only later versions of systemd read.
 const LATER: &str = "systemd-231.conf";
 /// The units in addition to that of the service.
-const BESIDE: [&str; 9] = [
+const BESIDE: [&str; 10] = [
     "kafka-node-reboot.service",
     "kafka-node-reboot.path",
     "kafka-node-reboot.timer",
+    "kafka-node-directories.service",
     "kafka-node-backup.service",
     "kafka-node-backup.timer",
     "kafka-node-setup.socket",
@@ -251,8 +252,8 @@ fn a_roll_reboots_by_the_path_unit_and_nothing_reboots_unasked() {
         let found = directives_of(unit).into_iter().filter(|directive| directive.name == name);
         found.map(|directive| directive.value).collect()
     };
-    assert!(value_of("Wants").split(' ').any(|unit| unit == "kafka-node-reboot.path"), "a roll would wait for ever");
-    let outlives = |name: &str| of("kafka-node.service", "After").join(" ").split(' ').any(|unit| unit == name);
+    assert!(names("Wants", "kafka-node-reboot.path"), "a roll would wait for ever");
+    let outlives = |name: &str| names("After", name);
     assert!(outlives("dbus.service"), "systemd is asked through it in a stop");
     let login = ["sshd.service", "ssh.service", "systemd-user-sessions.service"];
     assert!(login.into_iter().all(outlives), "a held reboot would lock the operator out");
@@ -279,7 +280,7 @@ fn a_refused_reload_fails_and_its_result_is_cleared_afterwards() {
     let reload = of("kafka-node.service", "ExecReload");
     assert_eq!(reload[0], format!("-/bin/touch {}", of(path, "PathChanged")[0]), "no command runs after a failed one");
     assert_eq!(reload[1], "/usr/bin/kafka-node check --reload");
-    assert!(value_of("Wants").split(' ').any(|unit| unit == path));
+    assert!(names("Wants", path));
     assert_eq!([of(path, "Unit"), of(service, "After")], [[service], ["kafka-node.service"]]);
     let start = of(service, "ExecStart").concat();
     let script = start.strip_prefix("/bin/sh -c \"").and_then(|rest| rest.strip_suffix('"')).expect("a shell command");
@@ -306,9 +307,19 @@ fn a_refused_reload_fails_and_its_result_is_cleared_afterwards() {
 fn only_the_service_can_ask_the_root_unit_and_cannot_replace_its_socket() {
     let [.., socket, _, _, _] = BESIDE;
     let of = |name: &str| directives_of(socket).into_iter().find(|it| it.name == name).expect(name).value;
-    assert!(value_of("Wants").split(' ').any(|unit| unit == socket));
+    assert!(names("Wants", socket));
     assert_eq!([of("SocketUser"), of("SocketMode")], [value_of("User"), "0600".to_owned()]);
     assert_eq!(of("ListenStream"), "/run/kafka-node-setup.socket");
+}
+
+#[test]
+fn root_creates_the_directories_before_each_start_and_after_the_users_are_known() {
+    let unit = "kafka-node-directories.service";
+    assert!(names("Wants", unit) && names("After", unit) && names("After", "nss-user-lookup.target"));
+    let of = |name: &str| directives_of(unit).into_iter().find(|it| it.name == name).map(|it| it.value);
+    assert_eq!(of("ExecStart").as_deref(), Some("-/usr/bin/kafka-node setup-directories"));
+    assert!(of("After").is_some_and(|units| units.contains("nss-user-lookup.target")));
+    assert_eq!([of("RemainAfterExit"), of("User"), of("StartLimitInterval")], [None, None, Some("0".to_owned())]);
 }
 
 #[test]
@@ -356,6 +367,11 @@ fn directives_of(unit: &str) -> Vec<Directive> {
         before = line;
     }
     all
+}
+
+/// Whether the service's unit lists `unit` in a directive with this name.
+fn names(name: &str, unit: &str) -> bool {
+    directives().iter().any(|it| it.name == name && it.value.split(' ').any(|listed| listed == unit))
 }
 
 fn value_of(name: &str) -> String {

@@ -8,6 +8,7 @@ mod ansible;
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../support/builder.rs"]
 mod builder;
+mod directories;
 mod download;
 mod environment;
 mod firewall;

@@ -29,7 +29,6 @@ fn check_refuses_whatever_makes_run_exit_with_78() {
     assert_eq!(refused_by_check(&node), [""; 0]);
     for (edit, code) in [
         ("paths.state_dir = 'ROOT/file'".to_owned(), "path-unusable"),
-        ("paths.cache_dir = 'ROOT/file/cache'".to_owned(), "path-unusable"),
         ("paths.runtime_dir = 'ROOT/link'".to_owned(), "path-unusable"),
         ("zookeeper.properties.'x.password' = { credential = 'absent' }".to_owned(), "secret-unreadable"),
         ("zookeeper.jvm_options = ['-XX:+FakeRefuses']".to_owned(), "jvm-refuses"),
@@ -49,9 +48,9 @@ fn a_reload_is_refused_if_the_next_supervisor_could_not_use_its_directories() {
     node.run();
     node.status_with("ready", |status| status["node"]["ready"] == true);
     fs::write(node.path("file"), "").expect("written");
-    configure(&node, "paths.cache_dir = 'ROOT/file'");
+    configure(&node, "paths.runtime_dir = 'ROOT/file'");
     let (_, errors, code) = node.cli(&["check", "--reload"]);
-    assert!(code == 78 && errors.contains("path-unusable: the supervisor cannot use [paths] cache_dir"), "{errors}");
+    assert!(code == 78 && errors.contains("path-unusable: the supervisor cannot use [paths] runtime_dir"), "{errors}");
     configure(&node, "");
     assert_eq!(node.cli(&["check", "--reload"]).2, 0);
     node.terminate();

@@ -1,0 +1,36 @@
+//! `kafka-node setup-directories`: creates the missing directories of the supervisor, as root.
+//! `kafka-node-directories.service` runs it before each start.
+//!
+//! Effects: reads the unit and the user database; through `machine::own_directories`, creates directories.
+
+use nix::unistd::{Uid, User};
+
+use crate::checks::{service_user, surroundings};
+use crate::config::Source;
+use crate::machine::host::{HostRoot, as_root};
+use crate::machine::own_directories;
+use crate::model::Priority;
+
+use super::Exit;
+use super::common::{fail, print_remark};
+
+pub(super) fn create(source: Source) -> Exit {
+    if !as_root() {
+        return fail(Exit::No, "only root can create the directories of the service");
+    }
+    let name = service_user(&surroundings::unit(&HostRoot::machine())).unwrap_or_else(|| "kafka".to_owned());
+    let user = name.parse().map_or_else(|_| User::from_name(&name), |uid| User::from_uid(Uid::from_raw(uid)));
+    let Ok(Some(user)) = user else {
+        let text = format!("the user {name} is unknown; if it comes from LDAP, the node starts when that responds");
+        return fail(Exit::TryLater, &text);
+    };
+    let source = Source { path: std::path::absolute(&source.path).unwrap_or(source.path), ..source };
+    let mut exit = Exit::Yes;
+    for (path, created) in own_directories::create(&source, (user.uid.as_raw(), user.gid.as_raw())) {
+        match created {
+            Ok(()) => print_remark(Priority::Info, &format!("created {} for {name}", path.display())),
+            Err(error) => exit = fail(Exit::No, &format!("cannot create {}: {error}", path.display())),
+        }
+    }
+    exit
+}
