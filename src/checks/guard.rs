@@ -54,6 +54,9 @@ guards! {
     SecretUnreadable: "secret-unreadable", Wait,
         CannotStart("a property of the service has no value without its file"),
         By("remove the property or write its value into the configuration, and reload");
+    ProgramsGone: "programs-gone", Refuse,
+        CannotStart("the JVM's Java or jars are gone, and other jars would change its release"),
+        By("`systemctl reload kafka-node` accepts another release");
     AddressNotUp: "address-not-up", Wait,
         CannotStart("the kernel refuses to bind the address"), Ignore;
     AddressUnresolved: "address-unresolved", Wait,

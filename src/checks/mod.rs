@@ -58,6 +58,7 @@ pub(crate) use release::protocol_unknown;
 pub use release::{CLUSTER_DEFAULTS, judge_cluster_defaults, judge_features, judge_release};
 pub use sandbox::{UnitFacts, forbidden_paths, to_resolve};
 pub(crate) use services::option_findings;
+pub(crate) use start::programs_gone;
 pub use start::{spec_for_start, unread_secret};
 pub(crate) use strays::stray_partitions;
 pub(crate) use unit::service_user;

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use crate::config::{QuorumKind, why_unread};
-use crate::model::Role;
+use crate::model::{Role, WaitReason};
+use crate::plan::renewal::Gone;
 use crate::plan::{Plan, RenderedFile, ServiceSpec, make, properties, without_directories};
 
 use super::{Defect, DirectoryFacts, DirectoryState, Finding, Guard, MOUNTS, VOTERS, failed_directories, voters};
@@ -47,6 +48,12 @@ fn with_static_quorum(plan: &Plan, directories: &[DirectoryFacts]) -> Option<Pla
     let mut config = plan.config.clone();
     config.controller.quorum = QuorumKind::Static;
     Some(make(config, plan.facts.clone()))
+}
+
+/// The finding that holds back a JVM without its Java or its jars.
+pub(crate) fn programs_gone(role: Role, gone: &Gone) -> Finding {
+    let reason = WaitReason::ProgramsGone { text: format!("{gone}; help: {}", gone.remedy()) };
+    Guard::ProgramsGone.holds(role, gone.to_string(), gone.remedy()).waits_for(reason)
 }
 
 /// The finding if the JVM of `role` would get a property whose file could not be read. The rendered properties decide,

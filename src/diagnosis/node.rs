@@ -38,7 +38,7 @@ use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
 use crate::membership::had_replicas;
 use crate::membership::voters::in_metadata_log;
-use crate::model::{NodeName, Role, Version, WaitReason};
+use crate::model::{NodeName, Role, Shortage, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::preflight::{self, Examiner, Occasion};
@@ -72,6 +72,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let state_dir = config.paths.state_dir.clone();
     let lowered = spawn(move || Vec::from_iter(recover::min_insync::finding(&state_dir)));
     let address = running.as_ref().and_then(|_| super::addresses::gone(&config));
+    let restarts = running.as_ref().map(|report| restart_findings(report, &config)).unwrap_or_default();
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     findings.extend(address);
     let losses = plan.clone().map(|plan| spawn(move || member_findings(&plan)));
@@ -98,8 +99,23 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let deadline = Deadline::after(LIMIT);
     let others = [broker, voters, clocks, on_hold, znodes, Some(strays), Some(lowered)];
     findings.extend(others.into_iter().filter_map(|found| found?.wait(deadline)).flatten());
+    // A cause that this command has found too is said once.
+    if findings.iter().all(|finding| finding.weight != Weight::Refuse) {
+        findings.extend(restarts);
+    }
     findings.extend(stuck.and_then(|found| found.wait(Deadline::after(standstill::LIMIT))).unwrap_or_default());
     sorted(findings)
+}
+
+/// Why the supervisor that runs cannot start a JVM, although a new supervisor could: it has planned another release, or
+/// read another secret. That does not forbid an edit, whose reload makes a new plan.
+fn restart_findings(report: &StatusReport, config: &Config) -> Vec<Finding> {
+    let weight = if report.node.config == config.fingerprint { Weight::Refuse } else { Weight::Warn };
+    let gone = Guard::ProgramsGone.code();
+    let held = report.waiting_for.iter().filter(|it| it.code == gone);
+    let warned = report.shortages.iter().filter(|it| it.code == Shortage::RESTART_FAILS);
+    let held = held.map(|it| Finding::new(weight, gone, &it.text, ""));
+    held.chain(warned.map(|it| Finding::new(weight, Shortage::RESTART_FAILS, &it.text, &it.remedy))).collect()
 }
 
 /// The warning about a secured cluster whose znodes are not all protected.

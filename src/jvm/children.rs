@@ -38,7 +38,7 @@ use super::reader::Watches;
 use super::run_file::RunWriter;
 use super::run_task::RunTask;
 use super::sweep::{SweepResult, SweptRun, end};
-use super::{Order, RunRecord, RunStore, find_process};
+use super::{Order, RunRecord, RunStore, find_process, renewal};
 
 /// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a
 /// second JVM beside a running one.
@@ -276,7 +276,9 @@ impl Children {
         self.archived_for = healthy_since;
         let (plan, journal, unhealthy) = (Arc::clone(&self.plan), self.journal.clone(), Arc::clone(&self.unhealthy));
         self.archiving = Some(spawn_blocking(move || {
-            for service in &plan.services {
+            for role in plan.services.iter().map(ServiceSpec::role) {
+                let Ok(plan) = renewal::for_start(&plan, role) else { continue };
+                let Some(service) = plan.service(role) else { continue };
                 let Some(archive) = Archive::of(&plan, service).filter(Archive::is_due) else { continue };
                 let text = match archive.create_and_remove_outdated(service, || unhealthy.load(Ordering::Relaxed)) {
                     Ok(()) => {

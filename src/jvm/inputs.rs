@@ -120,12 +120,14 @@ impl Inputs {
     /// A digest that changes with any of these inputs; `None` if some cannot be seen. It is stricter than
     /// [`Inputs::differences`], because a false alarm costs only a question to Java, and no restart. Blocks.
     pub(crate) fn identity(&self) -> Option<Vec<u8>> {
-        if self.is_incomplete {
-            return None;
-        }
+        (!self.is_incomplete).then(|| self.visible_identity())
+    }
+
+    /// The same for the inputs that can be seen. Blocks.
+    pub(crate) fn visible_identity(&self) -> Vec<u8> {
         let stores = Vec::from_iter(self.renewed_stores.iter().map(|path| read_file(path).ok().map(|it| hash(&it))));
         let all = (&self.contents, &self.environment, stores, self.identity_of_programs());
-        serde_json::to_vec(&all).ok().map(|bytes| hash(&bytes))
+        hash(&serde_json::to_vec(&all).unwrap_or_default())
     }
 
     /// The same for only the jars and Java. A copy can keep the size and the mtime of a file, but not its ctime. Blocks.

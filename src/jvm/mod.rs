@@ -20,6 +20,7 @@ pub(crate) mod pending;
 mod pipes;
 mod reader;
 pub mod rehearsal;
+pub(crate) mod renewal;
 mod run_file;
 mod run_process;
 mod run_task;

@@ -31,7 +31,7 @@ use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, shutdown, started};
+use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, started};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
 /// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
@@ -78,8 +78,9 @@ pub struct RunTask {
 
 impl RunTask {
     /// Starts the process, and follows it until it exits.
-    pub async fn start(self, orders: mpsc::UnboundedReceiver<Order>) {
+    pub async fn start(mut self, orders: mpsc::UnboundedReceiver<Order>) {
         let (role, run) = (self.role, self.run);
+        self.renew_plan().await;
         match self.spawn().await {
             Ok((process, baseline)) => {
                 let pid = process.id.pid;
@@ -138,6 +139,19 @@ impl RunTask {
             self.remove_archive();
         }
         self.report(Event::Exited { role, run, status, evidence }).await;
+    }
+
+    /// Takes the Java and the jars that the machine has now. If they have gone since the check that allowed this start,
+    /// the start fails, and the next check names the cause.
+    async fn renew_plan(&mut self) {
+        let (plan, role) = (Arc::clone(&self.plan), self.role);
+        let Ok(Ok(renewed)) = spawn_blocking(move || renewal::for_start(&plan, role)).await else { return };
+        if let Some(text) = renewal::news(&self.plan, &renewed, role) {
+            self.journal.say(Priority::Info, text);
+        }
+        if let Some(spec) = renewed.service(role).cloned() {
+            (self.plan, self.spec) = (renewed, spec);
+        }
     }
 
     /// Starts the process and records it. Runs on a blocking thread, because both steps wait for disks.

@@ -21,6 +21,7 @@ use crate::machine::node_release::{chosen_release, last_run};
 use crate::model::{Release, Version};
 use crate::plan::features::suits_config;
 use crate::plan::inter_broker::ClusterProtocol;
+use crate::plan::renewal::Jars;
 use crate::plan::{HostFacts, Java, KafkaInstall};
 
 use super::cgroup::limits;
@@ -111,16 +112,11 @@ pub fn facts_of_release(config: &Config, root: &HostRoot, release: Option<Releas
 
 /// Machine facts, for a Java and a Kafka that the caller already knows.
 pub fn facts_with(root: &HostRoot, java: Java, kafka: KafkaInstall) -> Result<HostFacts, HostError> {
-    let path = root.at("/proc/meminfo");
-    let memory = fs::read(&path).map_err(|error| HostError::Memory(format!("{}: {error}", path.display())))?;
-    let memory =
-        meminfo(&memory, "MemTotal").ok_or_else(|| HostError::Memory(format!("{} has no MemTotal", path.display())))?;
-    let limits = limits(root);
-    let allowed = fs::read(root.at("/proc/self/status")).ok().and_then(|status| allowed_cpus(&status)).unwrap_or(1);
+    let Size { memory, cgroup_memory, cores } = size(root)?;
     Ok(HostFacts {
         memory,
-        cgroup_memory: limits.memory,
-        cores: limits.cpus.map_or(allowed, |quota| quota.min(allowed)).max(1),
+        cgroup_memory,
+        cores,
         java,
         kafka,
         user: user(),
@@ -131,6 +127,32 @@ pub fn facts_with(root: &HostRoot, java: Java, kafka: KafkaInstall) -> Result<Ho
             .cloned()
             .collect(),
     })
+}
+
+/// `facts` with the memory and the processors that the machine has now, as far as they can be read.
+pub(crate) fn with_present_size(root: &HostRoot, facts: &HostFacts) -> HostFacts {
+    match size(root) {
+        Ok(Size { memory, cgroup_memory, cores }) => HostFacts { memory, cgroup_memory, cores, ..facts.clone() },
+        Err(_) => facts.clone(),
+    }
+}
+
+/// The fields of [`HostFacts`] with the same names.
+struct Size {
+    memory: u64,
+    cgroup_memory: Option<u64>,
+    cores: u32,
+}
+
+fn size(root: &HostRoot) -> Result<Size, HostError> {
+    let path = root.at("/proc/meminfo");
+    let memory = fs::read(&path).map_err(|error| HostError::Memory(format!("{}: {error}", path.display())))?;
+    let memory =
+        meminfo(&memory, "MemTotal").ok_or_else(|| HostError::Memory(format!("{} has no MemTotal", path.display())))?;
+    let limits = limits(root);
+    let allowed = fs::read(root.at("/proc/self/status")).ok().and_then(|status| allowed_cpus(&status)).unwrap_or(1);
+    let cores = limits.cpus.map_or(allowed, |quota| quota.min(allowed)).max(1);
+    Ok(Size { memory, cgroup_memory: limits.memory, cores })
 }
 
 /// The value of a `/proc/meminfo` field in bytes; the file gives kB.
@@ -223,6 +245,22 @@ pub fn releases(config: &Config) -> Vec<String> {
     let names = entries.flatten().flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let versions = names.filter_map(|name| name.strip_prefix("kafka-").map(str::to_owned));
     versions.filter(|version| starts_with_digit(version)).collect()
+}
+
+/// The jars that [`facts`] would find, if an upgrade had `chosen` this release.
+pub(crate) fn installed_now(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, HostError> {
+    installed(config, chosen.map(|chosen| or_replaced(config, chosen)))
+}
+
+/// Whether the directories of `jars` still have that release. Only a missing file is proof that they do not.
+pub(crate) fn still_has(jars: &Jars) -> bool {
+    let version_of = if jars.is_zookeeper { zookeeper_jar } else { kafka_jar };
+    let is_release = |entry: fs::DirEntry| entry.file_name().to_str().and_then(version_of) == Some(&jars.version);
+    let has_release = |directory: &PathBuf| match fs::read_dir(directory) {
+        Ok(entries) => entries.flatten().any(is_release),
+        Err(error) => ![ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()),
+    };
+    jars.directories.iter().any(has_release)
 }
 
 /// Finds the releases in the configured homes. Fails if the services of this node could not run from them. `chosen`

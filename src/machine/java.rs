@@ -6,8 +6,11 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::config::{Config, JavaHome};
@@ -45,6 +48,12 @@ pub fn find(config: &Config, root: &HostRoot, kafka: Option<&str>) -> Result<Jav
         JavaHome::Path(home) => named(home, sasl_fails, kafka),
         JavaHome::Auto => best(candidates(root), sasl_fails, kafka),
     }
+}
+
+/// The Java that is in the home of the `planned` one now, if there is a suitable one.
+pub(crate) fn again(config: &Config, planned: &Java, kafka: Option<&str>) -> Option<Java> {
+    let found = named(&planned.home, java_flags::sasl_fails(config), kafka).ok()?;
+    Some(Java { found: planned.found.clone(), ..found })
 }
 
 /// The homes among which [`find`] selects. Runs none of them.
@@ -192,11 +201,24 @@ fn version(home: &Path) -> Result<String, String> {
             return Ok(version);
         }
     }
-    let java = home.join("bin/java");
-    match run(jvm(&java, &std::env::temp_dir()).arg("-version"), "", VERSION_LIMIT) {
-        Ok(answer) => printed(answer.err.as_bytes()).ok_or_else(|| "does not print its version".to_string()),
-        Err(reason) => Err(format!("does not run: {reason}")),
+    printed_version(&home.join("bin/java"))
+}
+
+/// Runs each `java` once, because a supervisor looks for Java before each start and every minute.
+fn printed_version(java: &Path) -> Result<String, String> {
+    /// The inode of a program, and the time of its last change.
+    type Stamp = (u64, i64, i64);
+    static KNOWN: Mutex<BTreeMap<PathBuf, (Stamp, String)>> = Mutex::new(BTreeMap::new());
+    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let stamp = fs::metadata(java).map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec())).unwrap_or_default();
+    if let Some((_, version)) = known().get(java).filter(|(then, _)| *then == stamp) {
+        return Ok(version.clone());
     }
+    let answer = run(jvm(java, &std::env::temp_dir()).arg("-version"), "", VERSION_LIMIT);
+    let answer = answer.map_err(|reason| format!("does not run: {reason}"))?;
+    let version = printed(answer.err.as_bytes()).ok_or("does not print its version")?;
+    known().insert(java.to_owned(), (stamp, version.clone()));
+    Ok(version)
 }
 
 /// The version in a `release` file: `JAVA_VERSION="11.0.24"`.

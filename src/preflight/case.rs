@@ -53,6 +53,7 @@ impl Occasion {
         match self {
             Occasion::Start | Occasion::Check | Occasion::Takeover => Jvms::Start,
             Occasion::HandOver | Occasion::Reload | Occasion::RollReload | Occasion::Leave => Jvms::KeepRunning,
+            Occasion::Crash => Jvms::Restart,
             Occasion::Apply | Occasion::LaterPhase => Jvms::RestartIfChanged,
             Occasion::Restart | Occasion::Upgrade => Jvms::Restart,
         }

@@ -37,7 +37,7 @@ impl Case<'_> {
 
     /// Whether the findings cover also what no edit has changed.
     fn asks_about_everything(&self) -> bool {
-        self.occasion.shows_everything() || self.occasion == Occasion::Upgrade
+        self.occasion.shows_everything() || matches!(self.occasion, Occasion::Upgrade | Occasion::Crash)
     }
 
     /// The verdict on the service with this `index` in the plan. Java runs once, however many checks ask.

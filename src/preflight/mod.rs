@@ -40,7 +40,7 @@ const MOST_FINDINGS: usize = 15;
 /// What follows the examination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// `kafka-node run` begins, or exits with 78. A start waits neither for the cluster nor for Kafka's verdict.
+    /// `kafka-node run` begins, or exits. A start waits neither for the cluster nor for Kafka's verdict.
     Start,
     /// Nothing: `kafka-node check` prints the findings.
     Check,
@@ -50,7 +50,9 @@ pub enum Occasion {
     HandOver,
     /// The supervisor reloads. The JVMs keep running, but would return from a crash with the new settings.
     Reload,
-    /// The same as a step of a rolling restart. In an upgrade, restarts follow it.
+    /// Nothing: a file of a running JVM has changed, and the supervisor warns if the JVM would not return from a crash.
+    Crash,
+    /// The reload as a step of a rolling restart. In an upgrade, restarts follow it.
     RollReload,
     /// All JVMs restart, in a step of a rolling restart.
     Restart,

@@ -6,7 +6,7 @@
 use crate::checks::Finding;
 
 use super::Occasion::{
-    self, Apply, Check, HandOver, LaterPhase, Leave, Reload, Restart, RollReload, Start, Takeover, Upgrade,
+    self, Apply, Check, Crash, HandOver, LaterPhase, Leave, Reload, Restart, RollReload, Start, Takeover, Upgrade,
 };
 use super::case::Case;
 use super::{java, machine, node, paths, release, security, settings};
@@ -62,6 +62,12 @@ pub(super) const TABLE: &[Row] = &[
     then(security::plugin_clients, &[       Check,                                         Restart, Apply,        LaterPhase]),
     then(security::mistakes,       &[       Check,                                         Restart, Apply,        LaterPhase]),
     then(java::unknown_properties, &[       Check,                                         Restart, Apply,        LaterPhase]),
+
+    // What a new Java, jar or store can break for a JVM whose settings stay.
+    then(machine::stores,  &[Crash]),
+    then(java::options,    &[Crash]),
+    then(java::plugins,    &[Crash]),
+    then(java::properties, &[Crash]),
 
     // What only another release can break.
     then(release::obstacles,          &[Upgrade]),

@@ -7,8 +7,20 @@ use super::Occasion::{Apply, Check, HandOver, Leave, Reload, Restart, RollReload
 use super::table::{first, then};
 use super::*;
 
-const ALL: [Occasion; 11] =
-    [Start, Check, Takeover, HandOver, Reload, RollReload, Restart, Apply, Leave, Occasion::LaterPhase, Upgrade];
+const ALL: [Occasion; 12] = [
+    Start,
+    Check,
+    Takeover,
+    HandOver,
+    Reload,
+    Occasion::Crash,
+    RollReload,
+    Restart,
+    Apply,
+    Leave,
+    Occasion::LaterPhase,
+    Upgrade,
+];
 const SILENT: Ask = |_, _| Err("no broker responds".to_owned());
 
 fn codes(table: &[Row], occasion: Occasion) -> Vec<&'static str> {

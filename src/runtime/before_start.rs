@@ -1,8 +1,8 @@
 //! Answers [`Probe::Preflight`](crate::supervisor::Probe): first the machine, then whether the start could lose data of
 //! the cluster. `probes` runs it on a thread.
 //!
-//! Effects: through `checks::start_facts`, `start_guard::guard` and `cluster::watch`, reads the machine and asks the cluster.
-//! Through `space::rescue`, sets the brake. Through `write_back::last_run`, notes a power cut.
+//! Effects: through `checks::start_facts`, `jvm::renewal`, `start_guard::guard` and `cluster::watch`, reads the machine
+//! and asks the cluster. Through `space::rescue`, sets the brake. Through `write_back::last_run`, notes a power cut.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::checks::{self, Finding, start_facts};
 use crate::cluster::preconditions::empty_member::{Admission, EmptyMember, Format};
 use crate::cluster::preconditions::removed_directories;
-use crate::jvm::started;
+use crate::jvm::{renewal, started};
 use crate::logs::entries::Journal;
 use crate::membership::had_replicas;
 use crate::membership::voters::directory;
@@ -58,7 +58,8 @@ impl Preflight {
         let own_ports = [guards.member.port(), guards.broker.port()];
         let kept = removed_directories::with_kept(&self.plan, &last);
         let plan = kept.as_ref().unwrap_or(&self.plan);
-        let Machine { findings, failed } = of_machine(plan, role, own_ports);
+        let Machine { mut findings, failed } = of_machine(plan, role, own_ports);
+        findings.extend(self.programs_gone(&self.plan));
         let site = Site::of(plan, &failed, had_replicas::directories(&plan.config.paths.state_dir, &last));
         // The JVM has the controller's port itself. The machine counts again before its next start.
         if self.only_votes {
@@ -77,7 +78,7 @@ impl Preflight {
         let passes = |plan: &Arc<Plan>| {
             let kept = removed_directories::with_kept(plan, &last);
             let machine = of_machine(kept.as_ref().unwrap_or(plan), role, own_ports);
-            checks::outcome(&machine.findings) == PreflightOutcome::Passed
+            checks::outcome(&machine.findings) == PreflightOutcome::Passed && self.programs_gone(plan).is_none()
         };
         // A late secret says nothing about the settings.
         let is_late = checks::unread_secret(&self.plan, role).is_some();
@@ -88,6 +89,10 @@ impl Preflight {
         let remarks = kept.iter().flat_map(|kept| removed_directories::remarks(&self.plan, kept));
         reasons.extend(remarks.map(|text| WaitReason::Finding { text }));
         Event::Preflight { role, outcome: PreflightOutcome::Blocked(reasons) }
+    }
+
+    fn programs_gone(&self, plan: &Arc<Plan>) -> Option<Finding> {
+        renewal::for_start(plan, self.role).err().map(|gone| checks::programs_gone(self.role, &gone))
     }
 
     /// Checks whether the start could lose data of the cluster. `last` are the broker's last directories.

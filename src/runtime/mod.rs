@@ -25,6 +25,7 @@ mod probes;
 mod questions;
 mod reporter;
 mod resources;
+mod restart_watch;
 mod safety_metric;
 mod saver;
 mod secrets;

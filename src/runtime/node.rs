@@ -52,6 +52,7 @@ use super::power_cut::PowerCutWatch;
 use super::probes::Probes;
 use super::reporter::Reporter;
 use super::resources::ResourceWatch;
+use super::restart_watch::{Jvm, RestartWatch};
 use super::safety_metric::SafetyMetric;
 use super::secrets;
 use super::shortages;
@@ -123,6 +124,7 @@ pub(super) struct Node {
     resources: ResourceWatch,
     write_back: WriteBackWatch,
     power_cut: PowerCutWatch,
+    restart: RestartWatch,
     reminders: Reminders,
     old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
@@ -226,6 +228,7 @@ impl Node {
             resources: ResourceWatch::new(Arc::clone(&plan), reporter.clock, probes.disks.clone()),
             write_back: WriteBackWatch::new(reporter.clock),
             power_cut: PowerCutWatch::default(),
+            restart: RestartWatch::default(),
             reminders: Reminders::default(),
             old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             supervisor,
@@ -373,6 +376,8 @@ impl Node {
         report.figures.resources = self.resources.current();
         report.figures.write_back = self.write_back.figures();
         report.shortages = self.shortages();
+        report.shortages.retain(|it| it.code != Shortage::RESTART_FAILS);
+        let restart = self.restart.ask(running_jvms(&self.children, &self.settings));
         report = report.with_slowdown_as_cause();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
@@ -380,6 +385,7 @@ impl Node {
             self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), own_directories(&self.plan));
         tokio::spawn(async move {
             (report.figures.processes, report.figures.disks) = measured.await;
+            report.shortages.extend(restart.await);
             let _ = answer.send(report);
         });
     }
@@ -445,11 +451,13 @@ impl Node {
     }
 
     fn shortages(&self) -> Vec<Shortage> {
-        [self.space.shortages(), self.resources.shortages(), self.write_back.shortages()].concat()
+        let restart = self.restart.shortages(|role| self.children.pid(role).is_some());
+        [self.space.shortages(), self.resources.shortages(), self.write_back.shortages(), restart].concat()
     }
 
     fn refresh_facts(&mut self) {
         self.facts.refresh(self.main_jvm(), Role::ALL.map(|role| self.children.pid(role)), &self.plan);
+        self.restart.refresh(running_jvms(&self.children, &self.settings));
         if let Some(watch) = &mut self.old_port {
             watch.refresh(&self.probes.plan().config);
         }
@@ -738,6 +746,12 @@ impl Node {
         let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
         self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
     }
+}
+
+/// Without those that the configuration no longer has.
+fn running_jvms(children: &Children, settings: &FormerSettings) -> Vec<Jvm> {
+    let jvm = |role| Some(Jvm { role, pid: children.pid(role)?, plan: settings.plan(role) });
+    Role::ALL.into_iter().filter_map(jvm).filter(|jvm| jvm.plan.service(jvm.role).is_some()).collect()
 }
 
 async fn until(due: Option<Instant>) {

@@ -39,6 +39,9 @@ pub enum WaitReason {
     /// Any other problem that the check before the start found, in the words of that check.
     #[error("{text}")]
     Finding { text: String },
+    /// The planned Java or jars are gone, and the machine has none that may replace them.
+    #[error("{text}")]
+    ProgramsGone { text: String },
     /// The broker could become a leader without the records. `text` names the partitions, and what ends the wait.
     #[error("{text}")]
     ReplicasLost { text: String },
@@ -253,6 +256,7 @@ impl WaitReason {
             WaitReason::PortHeld { .. } => "port-held",
             WaitReason::EarlierRun { .. } => "earlier-run",
             WaitReason::Finding { .. } => "finding",
+            WaitReason::ProgramsGone { .. } => "programs-gone",
             WaitReason::ReplicasLost { .. } => "replicas-lost",
             WaitReason::BrakeAwaited { .. } => "brake-awaited",
             WaitReason::MetadataOlder { .. } => "metadata-older",

@@ -23,6 +23,8 @@ impl Shortage {
     pub const BRAKE_UNUSED: &str = "brake-unused";
     pub const WRITE_ERROR: &str = "write-error";
     pub const HEAP_FULL: &str = "heap-full";
+    /// A JVM runs, but would not start again.
+    pub const RESTART_FAILS: &str = "restart-fails";
     pub const DISK_SLOW: &str = "disk-slow";
     pub const CPU_STARVED: &str = "cpu-starved";
     pub const SWAPPING: &str = "swapping";

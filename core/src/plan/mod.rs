@@ -23,6 +23,7 @@ mod oauth;
 pub mod properties;
 pub mod records;
 pub mod removed;
+pub mod renewal;
 pub mod shutdown;
 pub mod spec;
 pub mod unit_file;

@@ -78,7 +78,8 @@ pub(super) fn add_measured(reported: &mut Vec<DiskUse>, measured: Vec<DiskUse>) 
 
 pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Replicas>) -> NodeUse {
     let NodeFacts { disks, log_dirs, mut shortages, .. } = facts.cloned().unwrap_or_default();
-    shortages.retain(|it| it.code != Shortage::HEAP_FULL && !it.is_slowdown());
+    shortages
+        .retain(|it| ![Shortage::HEAP_FULL, Shortage::RESTART_FAILS].contains(&it.code.as_str()) && !it.is_slowdown());
     let reported = disks.into_iter().map(
         |DiskUse { paths, size, free, free_inodes_percent, seconds_left, reserve, other_files_grow }| Disk {
             other_files_grow,

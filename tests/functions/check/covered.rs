@@ -42,6 +42,7 @@ const ELSEWHERE: &[&str] = &[
     "metadata-older",
     "replicas-lost",
     "brake-awaited",
+    "programs-gone",
     "keytab-unreadable",
     "login-invalid",
     "memory-unknown",

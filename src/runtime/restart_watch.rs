@@ -1,0 +1,147 @@
+//! Warns while the JVMs still run that they would not return from a crash. `node` adds that to the shortages.
+//!
+//! Each look is cheap. Only after a file that a JVM reads at its start has changed does `preflight` let Java judge.
+//!
+//! Effects: through `jvm::renewal`, `jvm::inputs` and `preflight`, on a thread that may block.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::checks::{Finding, Weight};
+use crate::jvm::inputs::Inputs;
+use crate::jvm::renewal::renewed;
+use crate::logs::lock;
+use crate::machine::background::{Pending, Worker};
+use crate::machine::deadline::Deadline;
+use crate::model::{Role, Shortage};
+use crate::plan::Plan;
+use crate::preflight::{Examiner, Occasion, examine};
+
+use super::child::ask_in_child;
+
+/// Time between two looks that no operator has requested.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Time after which Java judges the same files again that it has refused. The machine may only have been busy.
+const REFUSAL_LASTS: Duration = Duration::from_secs(600);
+/// How long a request for the status waits for a look.
+const ANSWER_LIMIT: Duration = Duration::from_millis(300);
+
+/// A JVM that runs, and the plan of its next start.
+pub(super) struct Jvm {
+    pub role: Role,
+    pub pid: i32,
+    pub plan: Arc<Plan>,
+}
+
+#[derive(Default)]
+pub(super) struct RestartWatch {
+    warnings: Arc<Mutex<BTreeMap<Role, Shortage>>>,
+    /// Only the thread locks it.
+    verdicts: Arc<Mutex<BTreeMap<Role, Verdict>>>,
+    /// The JVMs of the last look.
+    pids: Vec<i32>,
+    due: Option<Deadline>,
+    worker: Worker,
+    look: Option<Pending<()>>,
+}
+
+/// What is known about the files of one JVM.
+struct Verdict {
+    pid: i32,
+    files: Vec<u8>,
+    refusal: Option<(Finding, Deadline)>,
+}
+
+impl RestartWatch {
+    /// Looks at the machine if that is due, or if a JVM is new.
+    pub(super) fn refresh(&mut self, jvms: Vec<Jvm>) {
+        if self.due.is_none_or(Deadline::is_over) || jvms.iter().any(|jvm| !self.pids.contains(&jvm.pid)) {
+            self.start_look(jvms);
+        }
+    }
+
+    /// Looks at the machine now. The result is the present warnings, or the last ones if the look takes long.
+    pub(super) fn ask(&mut self, jvms: Vec<Jvm>) -> impl Future<Output = Vec<Shortage>> + use<> {
+        let running = Vec::from_iter(jvms.iter().map(|jvm| jvm.role));
+        let (ended, warnings) = (self.start_look(jvms), Arc::clone(&self.warnings));
+        async move {
+            if let Some(ended) = ended {
+                let _ = timeout(ANSWER_LIMIT, ended).await;
+            }
+            of_running(&warnings, |role| running.contains(&role))
+        }
+    }
+
+    /// The last warnings. A JVM that is down has a reason to wait instead.
+    pub(super) fn shortages(&self, runs: impl Fn(Role) -> bool) -> Vec<Shortage> {
+        of_running(&self.warnings, runs)
+    }
+
+    /// `None` if the last look has not ended.
+    fn start_look(&mut self, jvms: Vec<Jvm>) -> Option<oneshot::Receiver<()>> {
+        if jvms.is_empty() || self.look.as_ref().is_some_and(Pending::is_running) {
+            return None;
+        }
+        self.due = Some(Deadline::after(INTERVAL));
+        self.pids = jvms.iter().map(|jvm| jvm.pid).collect();
+        let (warnings, verdicts) = (Arc::clone(&self.warnings), Arc::clone(&self.verdicts));
+        let (end, ended) = oneshot::channel();
+        self.look = Some(self.worker.spawn(move || {
+            for jvm in &jvms {
+                let warning = warning_about(jvm, &mut lock(&verdicts));
+                let mut warnings = lock(&warnings);
+                warnings.remove(&jvm.role);
+                warnings.extend(warning.map(|warning| (jvm.role, warning)));
+            }
+            let _ = end.send(());
+        }));
+        Some(ended)
+    }
+}
+
+/// A cause that two JVMs share is said once.
+fn of_running(warnings: &Mutex<BTreeMap<Role, Shortage>>, runs: impl Fn(Role) -> bool) -> Vec<Shortage> {
+    let mut found = Vec::from_iter(lock(warnings).iter().filter(|(role, _)| runs(**role)).map(|(_, it)| it.clone()));
+    found.dedup();
+    found
+}
+
+/// Blocks.
+fn warning_about(jvm: &Jvm, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Shortage> {
+    let (cause, remedy) = match renewed(&jvm.plan, jvm.role) {
+        Err(gone) => (gone.to_string(), gone.remedy()),
+        Ok(plan) => {
+            let refusal = refusal(jvm, &plan, verdicts)?;
+            let remedy = match refusal.remedy.is_empty() {
+                true => {
+                    "correct that; after a change of the configuration or a secret, run systemctl reload kafka-node"
+                }
+                false => &refusal.remedy,
+            };
+            (refusal.text.clone(), remedy.to_owned())
+        }
+    };
+    Some(Shortage::new(Shortage::RESTART_FAILS, format!("a JVM that stops now would not start again: {cause}"), remedy))
+}
+
+/// Why a start with the files of `plan` would fail. The files with which a JVM is first seen count as good.
+fn refusal(jvm: &Jvm, plan: &Plan, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Finding> {
+    let files = Inputs::read(plan, plan.service(jvm.role)?).visible_identity();
+    let is_current =
+        |last: &Verdict| last.files == files && !last.refusal.as_ref().is_some_and(|(_, lasts)| lasts.is_over());
+    let refusal = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {
+        None => None,
+        Some(last) if is_current(&last) => last.refusal,
+        Some(_) => {
+            let findings = examine(plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
+            let refusal = findings.into_iter().find(|finding| finding.weight == Weight::Refuse);
+            refusal.map(|finding| (finding, Deadline::after(REFUSAL_LASTS)))
+        }
+    };
+    verdicts.insert(jvm.role, Verdict { pid: jvm.pid, files, refusal: refusal.clone() });
+    refusal.map(|(finding, _)| finding)
+}
