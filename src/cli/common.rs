@@ -39,7 +39,7 @@ pub enum Exit {
     StayDown = 3,
     /// EX_UNAVAILABLE: no response from the supervisor or ZooKeeper.
     Unavailable = 69,
-    /// EX_TEMPFAIL: not possible now. For `run`: another supervisor runs this node, or a mount is missing.
+    /// EX_TEMPFAIL: not possible now. For `run`: another supervisor runs this node, or the machine lacks something.
     TryLater = 75,
     /// EX_CONFIG: the configuration is invalid, or this machine cannot run the node. The unit does not restart it
     /// (RestartPreventExitStatus=).

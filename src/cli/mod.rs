@@ -115,9 +115,10 @@ Exit codes:
   0   both services shut down cleanly
   1   a service did not shut down cleanly, or kafka-node failed
   3   stopped by kafka-node stop, cleanly or not; systemd does not restart it
-  75  another kafka-node already runs this node, a mount with Java or Kafka is missing,
-      or just after a boot the address by which this machine finds its node
-  78  the configuration is invalid, or this machine cannot run the node, and no JVM is running")]
+  75  another kafka-node already runs this node, or the machine lacks something, such as
+      Java, Kafka, a directory or its address; systemd tries again
+  78  the configuration is invalid, and no JVM is running; outside systemd also if the
+      machine lacks something, and the node was never ready")]
     Run,
     /// Check whether this node can start
     ///

@@ -1,5 +1,6 @@
-//! `kafka-node run`: loads the configuration, and runs the supervisor. It exits with 78 if the configuration is invalid.
-//! A problem of the machine holds back only the service that has it, and the supervisor reports that (ADR 1).
+//! `kafka-node run`: loads the configuration, and runs the supervisor. It exits with 78 if the configuration is invalid,
+//! and with 75 if the machine lacks what a supervisor needs. Any other problem of the machine holds back only the service
+//! that has it, and the supervisor reports that (ADR 1).
 //!
 //! Effects: through `runtime`, all those of a supervisor.
 
@@ -10,7 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crate::checks::{Finding, Weight};
-use crate::config::{Config, ConfigError, Origin};
+use crate::config::{Config, Origin};
+use crate::jvm::former::was_ready;
 use crate::jvm::running_roles;
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
@@ -23,7 +25,7 @@ use crate::preflight::{Examiner, Occasion, Summary, examine, plan_here};
 use crate::recover::install::{self, Outcome};
 use crate::report::ask;
 use crate::runtime::child::{ask_in_child, release_by_cluster};
-use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck};
+use crate::runtime::{self, Before, NodeEnd, Obstacle, OrphansEnd, SuccessorCheck, systemd};
 use crate::security::providers;
 use crate::upgrade::kraft::copies;
 use crate::upgrade::work::recall::recall;
@@ -31,17 +33,26 @@ use crate::upgrade::work::recall::recall;
 use super::common::{fail, print_error, print_remark, shortened};
 use super::{Exit, SourceArgs, load};
 
+/// The refusals of a start that can end without an edit of the configuration.
+const OF_MACHINE: [&str; 6] =
+    ["java", "kafka-home", "memory-unknown", "jvm-refuses", "secret-unreadable", "protection-unknown"];
+/// The unit restarts after a second, which suits a crash. A cause that lasts for days must not flood the journal.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 pub(super) fn run(source: &SourceArgs) -> Exit {
     runtime::hold_signals();
     let config = match node_config::load_in_phase(&source.resolve()) {
         Ok(config) => config,
-        Err(error) => return keep_jvms(source, Obstacle::Configuration, fail_to_load(&error)),
+        Err(error) => {
+            let exit = if error.is_of_machine { exit_until_repair(None) } else { Exit::BadConfig };
+            return keep_jvms(source, Refusal::new(Obstacle::Configuration, exit, &error.to_string()));
+        }
     };
-    let (plan, lock) = match prepare(source, config) {
+    let until_repair = exit_until_repair(Some(&config));
+    let (plan, lock) = match prepare(source, config, until_repair) {
         Ok(prepared) => prepared,
-        Err(Exit::BadConfig) => return keep_jvms(source, Obstacle::Configuration, Exit::BadConfig),
-        Err(Exit::TryLater) => return keep_jvms(source, Obstacle::Machine, Exit::TryLater),
-        Err(exit) => return exit,
+        Err(Refusal { exit: Exit::StayDown, .. }) => return Exit::StayDown,
+        Err(refusal) => return keep_jvms(source, refusal),
     };
     let check = successor_check(source, Some(plan.config.paths.state_dir.clone()));
     match runtime::run(plan, lock, check) {
@@ -49,30 +60,59 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Ok(NodeEnd::Unclean | NodeEnd::Failed) => Exit::No,
         Ok(NodeEnd::StayDown) => Exit::StayDown,
         Ok(NodeEnd::HandedOver) => restart_program(),
-        Err(error) if error.is_already_running() => fail_to_start(&error),
-        Err(error) => keep_jvms(source, Obstacle::Machine, fail_to_start(&error)),
+        Ok(NodeEnd::LacksDirectory) => Exit::TryLater,
+        Err(error) if error.is_already_running() => fail(Exit::TryLater, &error.to_string()),
+        Err(error) => {
+            keep_jvms(source, Refusal { obstacle: Obstacle::Machine, ..Refusal::of_start(&error, until_repair) })
+        }
     }
 }
 
-/// At a boot, the address by which this machine finds its node may come late, and systemd does not restart after 78.
-fn fail_to_load(error: &ConfigError) -> Exit {
-    const LATEST_ADDRESS: Duration = Duration::from_secs(15 * 60);
-    let has_just_booted = host::uptime().is_some_and(|uptime| uptime < LATEST_ADDRESS);
-    let may_pass = error.lacks_address && has_just_booted && std::env::var_os("NOTIFY_SOCKET").is_some();
-    fail(if may_pass { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
+/// Why no supervisor starts. The reason has been printed.
+struct Refusal {
+    /// What to wait for if JVMs still run.
+    obstacle: Obstacle,
+    /// The exit code if none do.
+    exit: Exit,
 }
 
-fn fail_to_start(error: &StartError) -> Exit {
-    fail(if error.may_pass() { Exit::TryLater } else { Exit::BadConfig }, &error.to_string())
+impl Refusal {
+    fn new(obstacle: Obstacle, exit: Exit, text: &str) -> Refusal {
+        Refusal { obstacle, exit: fail(exit, text) }
+    }
+
+    fn of_start(error: &StartError, until_repair: Exit) -> Refusal {
+        match error.may_pass() {
+            true => Refusal::new(Obstacle::Machine, Exit::TryLater, &error.to_string()),
+            false => Refusal::new(Obstacle::Configuration, until_repair, &error.to_string()),
+        }
+    }
+}
+
+/// For the steps whose only errors are an invalid configuration and a failed write.
+impl From<Exit> for Refusal {
+    fn from(exit: Exit) -> Refusal {
+        Refusal { obstacle: if exit == Exit::TryLater { Obstacle::Machine } else { Obstacle::Configuration }, exit }
+    }
+}
+
+/// The exit code for what time or a repair of the machine cures, such as a missing Java or a late address. systemd does
+/// not restart the unit after 78, and a new process also gets new directories, groups and credentials. Only a person
+/// who starts a new node by hand has more likely mistyped a path.
+fn exit_until_repair(config: Option<&Config>) -> Exit {
+    let is_retried = systemd::runs_this_process() || config.is_some_and(|it| was_ready(&it.paths.state_dir));
+    if is_retried { Exit::TryLater } else { Exit::BadConfig }
 }
 
 /// Returns the lock of this node and a plan that can work.
-fn prepare(source: &SourceArgs, mut config: Config) -> Result<(Plan, NodeLock), Exit> {
-    let lock = NodeLock::create(&config).map_err(|error| fail_to_start(&error))?;
+fn prepare(source: &SourceArgs, mut config: Config, until_repair: Exit) -> Result<(Plan, NodeLock), Refusal> {
+    let lock = NodeLock::create(&config).map_err(|error| Refusal::of_start(&error, until_repair))?;
+    let has_left = left::stays_down(&config);
+    let has_left = has_left.map_err(|error| Refusal::new(Obstacle::Machine, until_repair, &error))?;
     // JVMs that still run need a supervisor that stops them.
-    if left::stays_down(&config).map_err(|error| fail(Exit::BadConfig, &error))? && !has_running_jvm(&config) {
+    if has_left && !has_running_jvm(&config) {
         print_remark(Priority::Warning, left::HAS_LEFT);
-        return Err(Exit::StayDown);
+        return Err(Exit::StayDown.into());
     }
     config = with_recovery(source, config)?;
     // Without its login the node would learn nothing from the cluster, and store that. The examination refuses it.
@@ -81,7 +121,10 @@ fn prepare(source: &SourceArgs, mut config: Config) -> Result<(Plan, NodeLock), 
     }
     config.secrets.provided = providers::provided(&config).values;
     copies::delete_old(&config);
-    let refuse = |finding: &Finding| fail(Exit::BadConfig, finding.to_string().trim_end());
+    let refuse = |finding: &Finding| {
+        let exit = if OF_MACHINE.contains(&finding.code) { until_repair } else { Exit::BadConfig };
+        Refusal::new(Obstacle::Configuration, exit, finding.to_string().trim_end())
+    };
     let mut plan = plan_here(config).map_err(|finding| refuse(&finding))?;
     for finding in examine(&plan, Occasion::Start, &Examiner::in_service(ask_in_child, Vec::new())) {
         if finding.weight == Weight::Refuse {
@@ -134,14 +177,23 @@ fn with_release(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
 }
 
 /// No service can be started. If JVMs of the previous supervisor still run, keeps them running until a start may
-/// succeed. Otherwise returns `exit`.
-fn keep_jvms(source: &SourceArgs, obstacle: Obstacle, exit: Exit) -> Exit {
+/// succeed. Otherwise returns the exit code.
+fn keep_jvms(source: &SourceArgs, Refusal { obstacle, exit }: Refusal) -> Exit {
     match runtime::keep_orphans_running(&source.resolve(), &source.tag(), obstacle, &successor_check(source, None)) {
-        OrphansEnd::NoOrphans => await_mount(source).unwrap_or(exit),
+        OrphansEnd::NoOrphans => pause_before_retry(await_mount(source).unwrap_or(exit)),
         OrphansEnd::ConfigValid => restart_program(),
         OrphansEnd::Stopped(true) => Exit::Yes,
         OrphansEnd::Stopped(false) => Exit::No,
     }
+}
+
+fn pause_before_retry(exit: Exit) -> Exit {
+    if exit == Exit::TryLater && systemd::runs_this_process() {
+        // A stop of the unit ends the pause.
+        runtime::release_signals();
+        std::thread::sleep(RETRY_PAUSE);
+    }
+    exit
 }
 
 /// A disk that is late is no invalid configuration. systemd starts the unit again after this exit code.

@@ -187,5 +187,7 @@ fn refused(path: &Path, what: &str, error: &io::Error) -> ConfigError {
         }
         _ => &error.to_string().to_lowercase(),
     };
-    ConfigError::new(&format!("{} {what}: {why}", path.display()))
+    let mut refusal = ConfigError::new(&format!("{} {what}: {why}", path.display()));
+    refusal.is_of_machine = true;
+    refusal
 }

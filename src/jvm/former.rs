@@ -159,6 +159,11 @@ impl Record {
     }
 }
 
+/// Whether a JVM of this node has ever been ready. Blocks.
+pub(crate) fn was_ready(state_dir: &Path) -> bool {
+    Role::ALL.into_iter().any(|role| Record::read(state_dir, role).is_some())
+}
+
 /// The configuration with which to stop the JVMs that have `node_tag`: that of the files, or while those are invalid,
 /// one with which a JVM was ready. Blocks.
 pub fn for_stop(source: &Source, node_tag: &str) -> Result<Config, ConfigError> {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::checks::settings::{self, operator_properties};
 use crate::checks::{Finding, Weight, missing_classes, option_findings};
-use crate::jvm::former::Record;
+use crate::jvm::former::was_ready;
 use crate::jvm::rehearsal::{Verdict, property_names, rehearse};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
@@ -80,7 +80,7 @@ fn options_at_start(case: &Case<'_>) -> Vec<Finding> {
     let mut found = option_findings(check_jvm_options(case.plan));
     // Until a service was ready once, what Java refuses is an error in the configuration. Later such a JVM exits at
     // once and is tried again, perhaps with its former settings, and the other one starts.
-    if Role::ALL.into_iter().any(|role| Record::read(&case.plan.config.paths.state_dir, role).is_some()) {
+    if was_ready(&case.plan.config.paths.state_dir) {
         found.iter_mut().for_each(|finding| finding.weight = Weight::Warn);
     }
     found

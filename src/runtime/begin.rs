@@ -91,6 +91,9 @@ fn exit_cause(end: &Result<NodeEnd, StartError>) -> (&'static str, String) {
         Ok(NodeEnd::Failed) => ("unclean", " after an internal error; running services are not affected"),
         Ok(NodeEnd::StayDown) => ("ordered", ": an operator requested the stop, and the node stays down"),
         Ok(NodeEnd::HandedOver) => ("handed-over", " to restart itself; running services are not affected"),
+        Ok(NodeEnd::LacksDirectory) => {
+            ("handed-over", " so that systemd creates [paths] runtime_dir again; running services are not affected")
+        }
         Err(error) => return ("refused", format!(": {error}")),
     };
     (cause, text.to_owned())

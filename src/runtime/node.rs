@@ -58,6 +58,7 @@ use super::secrets;
 use super::shortages;
 use super::signal::SignalRequest;
 use super::space::SpaceWatch;
+use super::systemd;
 use super::voters::VoterFaults;
 use super::watchdog::WatchdogState;
 use super::write_back::WriteBackWatch;
@@ -97,6 +98,8 @@ pub enum NodeEnd {
     HandedOver,
     /// The supervisor itself failed. The JVMs are still running; the next supervisor adopts them.
     Failed,
+    /// A JVM cannot start, because `runtime_dir` is gone and only the unit can create it. The other JVM still runs.
+    LacksDirectory,
 }
 
 /// The node and all its parts.
@@ -288,6 +291,10 @@ impl Node {
             let wakeup = self.next().await;
             self.follow_switches();
             match wakeup {
+                Wakeup::Event(Event::SpawnFailed { .. }) if self.needs_new_start_of_unit() => {
+                    self.children.hand_over().await;
+                    return NodeEnd::LacksDirectory;
+                }
                 Wakeup::Event(event) => self.handle_event(event),
                 Wakeup::Signal(SignalRequest::Stop(cause)) => self.handle_event(Event::Stop { cause }),
                 Wakeup::Signal(SignalRequest::Reload) => {
@@ -354,6 +361,11 @@ impl Node {
             self.resources.follow_probe();
         }
         self.supervisor.handle_event(self.reporter.clock.now(), event);
+    }
+
+    /// A start that has failed has tried to create the directory, which is in memory.
+    fn needs_new_start_of_unit(&self) -> bool {
+        systemd::runs_this_process() && !self.supervisor.is_stopping() && !self.plan.config.paths.runtime_dir.exists()
     }
 
     /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.

@@ -57,10 +57,15 @@ struct Notifications {
     status: Option<String>,
 }
 
+/// Whether this process is the service of a unit, which starts it again after most exit codes.
+pub(crate) fn runs_this_process() -> bool {
+    std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
 /// Starts the notify thread if systemd requested notifications. `heartbeat` counts the iterations of the loop. The loop
 /// must iterate at least once every quarter of WatchdogSec, even if nothing happens.
 pub fn start(heartbeat: Arc<AtomicU64>) -> io::Result<Notifier> {
-    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+    if !runs_this_process() {
         return Ok(Notifier { shared: None });
     }
     // This checks WATCHDOG_PID: the watchdog may be meant for another process.
@@ -75,7 +80,7 @@ pub fn start(heartbeat: Arc<AtomicU64>) -> io::Result<Notifier> {
 /// Sends the last status line of a process that is about to exit and has no notify thread. `systemctl status` shows it
 /// until the next start. Waits until systemd has received it. Does nothing without NOTIFY_SOCKET.
 pub fn last_status(text: &str) {
-    if std::env::var_os("NOTIFY_SOCKET").is_some() {
+    if runs_this_process() {
         let _ = notify(&[NotifyState::Status(&one_line(text))]); // the journal has the same text
     }
 }

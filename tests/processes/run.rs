@@ -4,6 +4,7 @@
 //! Each test waits for conditions, shows the last status if one is not met, and stops its processes even if it fails.
 
 mod access;
+mod changed_machine;
 mod data_loss;
 mod examination;
 mod findings;

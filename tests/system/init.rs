@@ -35,10 +35,8 @@ fn a_machine_finds_its_node_in_the_file() {
         is b a=192.0.2.1 b=192.0.2.2
         ip address del 192.0.2.2/32 dev lo
         kafka-node run || code=$?; test $code = 78
-        after_boot() { unshare --time --fork --boottime=$(($1 - $(cut -d. -f1 /proc/uptime))) kafka-node run; }
-        export NOTIFY_SOCKET=$PWD/none
-        after_boot 60 || code=$?; test $code = 75
-        after_boot 3600 || code=$?; test $code = 78
+        # An address can come long after the boot.
+        NOTIFY_SOCKET=$PWD/none unshare --time --fork --boottime=3600 kafka-node run || code=$?; test $code = 75
 END"#,
     );
 }

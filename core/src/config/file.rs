@@ -29,13 +29,15 @@ pub struct ConfigError {
     summary: String,
     /// No `[[node]]` fits this machine, but one would if the machine had its IP address.
     pub lacks_address: bool,
+    /// The texts may be right: a file cannot be read, or this machine has neither the name nor the address of a node.
+    pub is_of_machine: bool,
 }
 
 impl ConfigError {
     /// An error that does not belong to a line.
     pub fn new(what: &str) -> ConfigError {
         let summary = what.lines().next().unwrap_or_default().trim().to_owned();
-        ConfigError { text: format!("error: {what}\n"), summary, lacks_address: false }
+        ConfigError { text: format!("error: {what}\n"), summary, lacks_address: false, is_of_machine: false }
     }
 
     /// The error as `file:line:column: reason`, without the quoted line. The place comes first, because a shared
@@ -75,7 +77,7 @@ impl ConfigError {
             "",
             "^".repeat(width)
         );
-        ConfigError { text, summary: format!("{place}: {}", what.trim()), lacks_address: false }
+        ConfigError { text, summary: format!("{place}: {}", what.trim()), lacks_address: false, is_of_machine: false }
     }
 }
 

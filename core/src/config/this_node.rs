@@ -59,6 +59,7 @@ pub(super) fn find(
             );
             let mut error = refuse(&names.join("\" or \""), &why);
             error.lacks_address = has_addresses;
+            error.is_of_machine = true;
             error
         })
 }
