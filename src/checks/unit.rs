@@ -212,7 +212,16 @@ impl UnitSettings {
 
 /// The user that the service runs as, if the unit names one.
 pub fn service_user(unit: &[(String, Fact<String>)]) -> Option<String> {
-    UnitSettings::read(unit)?.last(&["User"]).map(|setting| setting.value.clone()).filter(|user| !user.is_empty())
+    name_in(unit, "User")
+}
+
+/// The group of the service, unless it is the primary one of its user.
+pub(crate) fn service_group(unit: &[(String, Fact<String>)]) -> Option<String> {
+    name_in(unit, "Group")
+}
+
+fn name_in(unit: &[(String, Fact<String>)], key: &str) -> Option<String> {
+    UnitSettings::read(unit)?.last(&[key]).map(|setting| setting.value.clone()).filter(|name| !name.is_empty())
 }
 
 /// Whether systemd reads the value as true: `yes`, `true`, `on`, `1`.

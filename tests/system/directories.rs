@@ -22,7 +22,7 @@ fn a_user_who_is_unknown_at_the_boot_gets_the_directories_at_the_start() {
         cp /etc/passwd with-kafka; sed -i /^kafka:/d /etc/passwd
         systemd-tmpfiles --create --boot "$UNITS/kafka-node.tmpfiles" || :
         as_unit 2>said || :; grep -q 'the user kafka is unknown' said; test ! -e /run/kafka-node
-        cp with-kafka /etc/passwd
+        cp with-kafka /etc/passwd; usermod --gid users kafka
         kafka-node check >said || :; cat said; test -z "$(grep -E '_dir /(run|var/cache)/kafka-node' said)"
         as_unit; is /run/kafka-node 'kafka:kafka 755'; is /var/cache/kafka-node 'kafka:kafka 750'"#,
     );
