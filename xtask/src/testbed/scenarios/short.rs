@@ -19,7 +19,11 @@ pub fn one_node(bed: &Bed<'_>) -> Result<String> {
     let installed = install::all_nodes(bed)?;
     node.shell("kafka-node status")?;
     let applied = add_log_directory(node)?;
+    // The restart after the kill must start the unit of the directories again.
+    node.shell("rm -r /var/cache/kafka-node")?;
     let stopped = kill_and_stop(node)?;
+    let owner = node.shell("stat -c %U:%G /var/cache/kafka-node")?;
+    ensure!(owner == "kafka:kafka", "the cache belongs to {owner}");
     node.shell(&format!("test -e {NEW_DIRECTORY}/.kafka_cleanshutdown"))?;
     Ok(format!("{installed}, {applied}, {stopped}"))
 }
