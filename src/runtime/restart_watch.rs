@@ -128,15 +128,15 @@ fn warning_about(jvm: &Jvm, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Sh
     Some(Shortage::new(Shortage::RESTART_FAILS, format!("a JVM that stops now would not start again: {cause}"), remedy))
 }
 
-/// Why a start with the files of `plan` would fail. The files with which a JVM is first seen count as good.
+/// Why a start with the files of `plan` would fail. The files with which the JVM has started count as good.
 fn refusal(jvm: &Jvm, plan: &Plan, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Finding> {
     let files = Inputs::read(plan, plan.service(jvm.role)?).visible_identity();
     let is_current =
         |last: &Verdict| last.files == files && !last.refusal.as_ref().is_some_and(|(_, lasts)| lasts.is_over());
     let refusal = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {
-        None => None,
         Some(last) if is_current(&last) => last.refusal,
-        Some(_) => {
+        None if Inputs::last(plan, jvm.role).and_then(|it| it.started_with).is_none_or(|it| it == files) => None,
+        Some(_) | None => {
             let findings = examine(plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
             let refusal = findings.into_iter().find(|finding| finding.weight == Weight::Refuse);
             refusal.map(|finding| (finding, Deadline::after(REFUSAL_LASTS)))

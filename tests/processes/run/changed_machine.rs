@@ -139,11 +139,14 @@ fn a_crash_is_no_upgrade_and_the_reload_is_named() {
 
 #[test]
 fn a_new_java_that_would_not_start_is_named_while_the_jvm_runs() {
-    let (node, _) = linked(45);
+    let (mut node, _) = linked(45);
     no_warning(&node);
     fs::write(node.path("java/release"), "JAVA_VERSION=\"11.0.99\"\n").expect("written");
     fs::rename(node.path("java/bin/java"), node.path("working")).expect("renamed");
     symlink("/bin/false", node.path("java/bin/java")).expect("linked");
+    warning(&node, "java/bin/java");
+    node.crash();
+    node.run();
     warning(&node, "java/bin/java");
     fs::rename(node.path("working"), node.path("java/bin/java")).expect("renamed");
     no_warning(&node);
