@@ -277,7 +277,7 @@ impl Children {
         let (plan, journal, unhealthy) = (Arc::clone(&self.plan), self.journal.clone(), Arc::clone(&self.unhealthy));
         self.archiving = Some(spawn_blocking(move || {
             for role in plan.services.iter().map(ServiceSpec::role) {
-                let Ok(plan) = renewal::for_start(&plan, role) else { continue };
+                let Ok(plan) = renewal::renewed(&plan, role) else { continue };
                 let Some(service) = plan.service(role) else { continue };
                 let Some(archive) = Archive::of(&plan, service).filter(Archive::is_due) else { continue };
                 let text = match archive.create_and_remove_outdated(service, || unhealthy.load(Ordering::Relaxed)) {

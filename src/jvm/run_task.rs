@@ -145,7 +145,7 @@ impl RunTask {
     /// the start fails, and the next check names the cause.
     async fn renew_plan(&mut self) {
         let (plan, role) = (Arc::clone(&self.plan), self.role);
-        let Ok(Ok(renewed)) = spawn_blocking(move || renewal::for_start(&plan, role)).await else { return };
+        let Ok(Ok(renewed)) = spawn_blocking(move || renewal::renewed(&plan, role)).await else { return };
         if let Some(text) = renewal::news(&self.plan, &renewed, role) {
             self.journal.say(Priority::Info, text);
         }

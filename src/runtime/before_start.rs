@@ -92,7 +92,7 @@ impl Preflight {
     }
 
     fn programs_gone(&self, plan: &Arc<Plan>) -> Option<Finding> {
-        renewal::for_start(plan, self.role).err().map(|gone| checks::programs_gone(self.role, &gone))
+        renewal::renewed(plan, self.role).err().map(|gone| checks::programs_gone(self.role, &gone))
     }
 
     /// Checks whether the start could lose data of the cluster. `last` are the broker's last directories.

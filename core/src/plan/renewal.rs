@@ -1,8 +1,8 @@
 //! Decides with which Java and which jars a JVM starts, if the machine has changed since its plan was made. A start
 //! script looks at the machine for each start, and so does `jvm::renewal`, which brings the facts.
 //!
-//! What is installed now is used if it is the same release. Otherwise the planned one is used while it exists. After
-//! that, another Java is used, but not another Kafka: a crash must not become an upgrade.
+//! The planned ones are used while they exist: they are known to work, and a new one may be half unpacked. After that
+//! any suitable Java is used, but only the same release of Kafka: a crash must not become an upgrade.
 
 use std::path::PathBuf;
 
@@ -10,20 +10,7 @@ use thiserror::Error;
 
 use crate::model::{Role, Version};
 
-use super::{HostFacts, Java, KafkaInstall};
-
-/// What a look at the machine has found. Each error is a sentence with its remedy.
-#[derive(Clone, Debug)]
-pub struct Installed {
-    /// The Java that a new supervisor would choose.
-    pub java: Result<Java, String>,
-    /// The Java that is in the planned directory now, if it is suitable.
-    pub planned_java: Option<Java>,
-    /// The jars that a new supervisor would choose.
-    pub kafka: Result<KafkaInstall, String>,
-    /// The planned directories of this JVM still have the planned release.
-    pub has_planned_jars: bool,
-}
+use super::{Java, KafkaInstall};
 
 /// Why a JVM cannot start any more.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -87,36 +74,37 @@ impl std::fmt::Display for Jars {
     }
 }
 
-/// The Java and the jars for the next start of the JVM with `role`.
-pub fn choose(planned: &HostFacts, role: Role, installed: Installed) -> Result<(Java, KafkaInstall), Gone> {
-    let Installed { java, planned_java, kafka, has_planned_jars } = installed;
-    let kafka = choose_jars(&planned.kafka, role, kafka, has_planned_jars)?;
-    Ok((choose_java(&planned.java, java, planned_java)?, kafka))
-}
-
-fn choose_java(planned: &Java, found: Result<Java, String>, in_place: Option<Java>) -> Result<Java, Gone> {
-    match (found, in_place) {
-        // A Java that was installed for another program may refuse the operator's options.
-        (Ok(found), Some(in_place)) if found.major != planned.major && in_place.major == planned.major => Ok(in_place),
-        (Ok(found), _) => Ok(found),
-        (Err(_), Some(in_place)) => Ok(in_place),
-        (Err(reason), None) => Err(Gone::Java { planned: planned.home.clone(), reason }),
+/// The Java for the next start. `in_place` is the suitable one that the planned directory has now, and `search` returns
+/// the one that a new supervisor would choose.
+pub fn choose_java(
+    planned: &Java,
+    in_place: Option<Java>,
+    search: impl FnOnce() -> Result<Java, String>,
+) -> Result<Java, Gone> {
+    match in_place {
+        Some(in_place) if in_place.major == planned.major => Ok(in_place),
+        Some(in_place) => Ok(search().unwrap_or(in_place)),
+        None => search().map_err(|reason| Gone::Java { planned: planned.home.clone(), reason }),
     }
 }
 
-fn choose_jars(
+/// The jars for the next start of the JVM with `role`. `exist` tells whether a release is still in its directories, and
+/// `search` returns the jars that a new supervisor would choose.
+pub fn choose_jars(
     install: &KafkaInstall,
     role: Role,
-    found: Result<KafkaInstall, String>,
-    has_planned: bool,
+    exist: impl FnOnce(&Jars) -> bool,
+    search: impl FnOnce() -> Result<KafkaInstall, String>,
 ) -> Result<KafkaInstall, Gone> {
     let planned = Jars::of(install, role);
-    match found {
+    if exist(&planned) {
+        return Ok(install.clone());
+    }
+    match search() {
         // The protocol is a fact of the cluster, which `inter_broker` renews.
         Ok(found) if planned.may_become(&Jars::of(&found, role)) => {
             Ok(KafkaInstall { protocol: install.protocol.clone(), ..found })
         }
-        Ok(_) | Err(_) if has_planned => Ok(install.clone()),
         Ok(found) => Err(Gone::Release { planned, found: Jars::of(&found, role) }),
         Err(reason) => Err(Gone::Jars { planned, reason }),
     }
@@ -136,17 +124,17 @@ mod tests {
     }
 
     #[test]
-    fn another_feature_release_of_java_is_used_only_if_the_planned_one_is_gone() {
+    fn another_java_is_used_only_if_the_planned_one_is_gone() {
         let planned = java("/old", 11);
         for (found, in_place, expected) in [
-            (Some(java("/new", 11)), Some(planned.clone()), Some("/new")),
+            (Some(java("/new", 11)), Some(planned.clone()), Some("/old")),
             (Some(java("/new", 17)), Some(planned.clone()), Some("/old")),
             (Some(java("/new", 17)), None, Some("/new")),
             (Some(java("/new", 17)), Some(java("/old", 21)), Some("/new")),
-            (None, Some(planned.clone()), Some("/old")),
+            (None, Some(java("/old", 21)), Some("/old")),
             (None, None, None),
         ] {
-            let chosen = choose_java(&planned, found.clone().ok_or_else(String::new), in_place.clone());
+            let chosen = choose_java(&planned, in_place.clone(), || found.clone().ok_or_else(String::new));
             assert_eq!(chosen.ok().map(|it| it.home), expected.map(PathBuf::from), "{found:?} {in_place:?}");
         }
     }
@@ -155,7 +143,8 @@ mod tests {
     fn a_restart_changes_the_directory_of_the_jars_but_not_their_release() {
         let planned = install("/old", "2.6.0", "3.5.8");
         for (role, found, has_planned, expected) in [
-            (Role::Kafka, Some(install("/new", "2.6.0", "3.5.9")), true, Some("/new")),
+            (Role::Kafka, Some(install("/new", "2.6.0", "3.5.9")), false, Some("/new")),
+            (Role::Kafka, Some(install("/new", "2.6.0", "3.5.9")), true, Some("/old")),
             (Role::Kafka, Some(install("/new", "2.8.2", "3.5.8")), true, Some("/old")),
             (Role::Kafka, Some(install("/new", "2.8.2", "3.5.8")), false, None),
             (Role::Kafka, Some(install("/new", "2.6.3", "3.5.8")), false, None),
@@ -166,7 +155,7 @@ mod tests {
             (Role::ZooKeeper, Some(install("/new", "2.8.2", "3.5.9")), false, Some("/new")),
             (Role::ZooKeeper, Some(install("/new", "3.9.1", "3.8.4")), false, None),
         ] {
-            let chosen = choose_jars(&planned, role, found.clone().ok_or_else(String::new), has_planned);
+            let chosen = choose_jars(&planned, role, |_| has_planned, || found.clone().ok_or_else(String::new));
             let expected = expected.map(|directory| vec![PathBuf::from(directory)]);
             assert_eq!(chosen.ok().map(|it| it.jars), expected, "{role} {found:?} {has_planned}");
         }
@@ -178,7 +167,7 @@ mod tests {
             bridge: Some(Box::new(install("/bridge", bridge, "3.8.4"))),
             ..install("/old", "2.6.0", "3.5.8")
         };
-        let chosen = |role| choose_jars(&bridged("3.9.1"), role, Ok(bridged("4.0.0")), false).is_ok();
+        let chosen = |role| choose_jars(&bridged("3.9.1"), role, |_| false, || Ok(bridged("4.0.0"))).is_ok();
         assert_eq!([chosen(Role::Kafka), chosen(Role::Controller)], [true, false]);
     }
 }

@@ -74,6 +74,9 @@ fn a_crashed_jvm_starts_with_the_java_of_an_update() {
     node.run();
     let jvm = node.jvm(&node.status_with("ready", is_ready));
     install(&node, "jdk-b", "11.0.999");
+    kill(jvm, "KILL");
+    assert!(next_jvm(&node, jvm).contains("jdk-a/bin/java"), "the new one may be half unpacked");
+    let jvm = node.jvm(&node.status());
     fs::remove_dir_all(node.path("jdk-a")).expect("removed");
     kill(jvm, "KILL");
     assert!(next_jvm(&node, jvm).contains("jdk-b/bin/java"));
