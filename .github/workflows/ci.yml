@@ -83,10 +83,10 @@ jobs:
           persist-credentials: false
       - name: Let root use the runner's clone
         run: git config --system safe.directory "$GITHUB_WORKSPACE"
-      - run: cargo xtask rpm --out target/packages
-      - run: cargo xtask deb --out target/packages
-      - run: cargo xtask rpm --out target/packages --arch aarch64
-      - run: cargo xtask deb --out target/packages --arch aarch64
+      - run: cargo xtask rpm --install-tools --out target/packages
+      - run: cargo xtask deb --install-tools --out target/packages
+      - run: cargo xtask rpm --install-tools --out target/packages --arch aarch64
+      - run: cargo xtask deb --install-tools --out target/packages --arch aarch64
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -1,7 +1,7 @@
 //! Downloads what cargo cannot: Kafka and ZooKeeper as jars with Maven, Java from the distribution or conda-forge, zig
 //! as a wheel with pip. Every download is verified. If a program is missing on this machine, the task installs it with
-//! the package manager when it runs as root; otherwise the error names the command to run. Nothing happens if
-//! everything exists.
+//! the package manager when it runs as root and may install; otherwise the error names the command to run. Nothing
+//! happens if everything exists.
 
 mod last_release;
 pub mod libraries;
@@ -16,7 +16,7 @@ use nix::unistd::Uid;
 
 use crate::files;
 use crate::process;
-use crate::task::{KAFKA, Task, seconds};
+use crate::task::{Installs, KAFKA, Task, seconds};
 pub use last_release::last_release;
 pub use rust::{own_rustc, rustc_for, rustc_of};
 
@@ -86,7 +86,7 @@ pub fn java(task: &Task, major: u32) -> Result<PathBuf> {
         return Ok(home.clone());
     }
     let (what, package) = (format!("java {major}"), format!("openjdk-{major}-jre-headless"));
-    if Uid::effective().is_root() && process::on_path("apt-get").is_some() {
+    if task.installs == Installs::WhatIsMissing && Uid::effective().is_root() && process::on_path("apt-get").is_some() {
         match install(task, "apt-get", &[&package], "the demo and the tests need Java") {
             Ok(()) => {
                 return installed_java(major).with_context(|| format!("find the Java of {package} in /usr/lib/jvm"));
@@ -229,12 +229,9 @@ pub struct Zig {
 
 /// Downloads zig and cargo-zigbuild unless they are in the cache.
 pub fn zig(task: &Task) -> Result<Zig> {
-    let pins = files::read(task.root.join("xtask/zig/zigbuild.txt"))?;
-    let names = pins.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_whitespace().next());
-    let names: Vec<String> = names.map(|name| name.replace("==", "-")).collect();
-    let place = task.cache.join(format!("zig-{}", names.join("-")));
+    let place = zig_place(task)?;
     if !place.is_dir() {
-        task.print(format!("zig: downloading {} with pip (100 MB)", names.join(" and ")));
+        task.print(format!("zig: downloading 100 MB with pip into {}", place.display()));
         make(task, "zig", &place, |work| pip(task, "zig/zigbuild.txt", work))?;
     }
     let zig = Zig { zig: place.join("ziglang/zig"), zigbuild: place.join("bin/cargo-zigbuild") };
@@ -245,6 +242,18 @@ pub fn zig(task: &Task) -> Result<Zig> {
         place.display()
     );
     Ok(zig)
+}
+
+/// The program that [`zig`] would run for its download.
+pub fn needed_for_zig(task: &Task) -> Result<Option<Program>> {
+    Ok(if zig_place(task)?.is_dir() { None } else { Some(PIP) })
+}
+
+fn zig_place(task: &Task) -> Result<PathBuf> {
+    let pins = files::read(task.root.join("xtask/zig/zigbuild.txt"))?;
+    let names = pins.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_whitespace().next());
+    let names: Vec<String> = names.map(|name| name.replace("==", "-")).collect();
+    Ok(task.cache.join(format!("zig-{}", names.join("-"))))
 }
 
 /// The path of a Prometheus program (`prometheus`, `promtool`): from PATH, else from Debian's package. The package is
@@ -320,6 +329,8 @@ const MVN: Program = ("mvn", "maven", "maven");
 const PIP: Program = ("pip3", "python3-pip", "python3-pip");
 pub const RPMBUILD: Program = ("rpmbuild", "rpm", "rpm-build");
 pub const DPKG_DEB: Program = ("dpkg-deb", "dpkg", "dpkg");
+pub const READELF: Program = ("readelf", "binutils", "binutils");
+pub const GZIP: Program = ("gzip", "gzip", "gzip");
 pub const LINTIAN: Program = ("lintian", "lintian", "lintian");
 pub const ANSIBLE: Program = ("ansible-playbook", "ansible-core", "ansible-core");
 pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansible-lint");
@@ -338,21 +349,35 @@ pub const GROFF: Program = ("groff", "groff-base", "groff-base");
 /// This package contains journald and systemd-analyze. Installing it does not change how the machine boots.
 pub const JOURNALCTL: Program = ("journalctl", "systemd", "systemd");
 
-/// Checks that programs are installed. Installs the missing ones when the task runs as root; otherwise the error names
-/// the command to run.
+/// Checks that programs are installed. Installs the missing ones if the task may and runs as root; otherwise the error
+/// names them all, and the command to run.
 pub fn programs(task: &Task, wanted: &[Program], why: &str) -> Result<()> {
     let missing = wanted.iter().filter(|(program, ..)| process::on_path(program).is_none());
     let missing: Vec<Program> = missing.copied().collect();
     if missing.is_empty() {
         return Ok(());
     }
-    let Some(tool) = ["apt-get", "dnf", "yum"].into_iter().find(|tool| process::on_path(tool).is_some()) else {
-        bail!("{why}; install {} (this machine has no apt-get, dnf or yum)", packages("apt-get", &missing).join(" "));
+    let tool = ["apt-get", "dnf", "yum"].into_iter().find(|tool| process::on_path(tool).is_some());
+    let tool = installer(&missing, why, tool, task.installs, Uid::effective())?;
+    install(task, tool, &packages(tool, &missing), why)
+}
+
+/// The package manager with which the task installs the `missing` programs, or else the advice for the user.
+fn installer<'a>(
+    missing: &[Program],
+    why: &str,
+    tool: Option<&'a str>,
+    installs: Installs,
+    user: Uid,
+) -> Result<&'a str> {
+    let programs = Vec::from_iter(missing.iter().map(|(program, ..)| *program)).join(", ");
+    let lack = format!("this machine lacks {programs} ({why})");
+    let Some(tool) = tool else {
+        bail!("{lack}, and has no apt-get, dnf or yum; install {}", packages("apt-get", missing).join(" "));
     };
-    let names = packages(tool, &missing);
-    let words = format!("{tool} install {}", names.join(" "));
-    ensure!(Uid::effective().is_root(), "{why}; run as root: {words}");
-    install(task, tool, &names, why)
+    let may_install = installs == Installs::WhatIsMissing && user.is_root();
+    ensure!(may_install, "{lack}; run as root: {tool} install {}", packages(tool, missing).join(" "));
+    Ok(tool)
 }
 
 /// Installs packages. Needs root.
@@ -382,6 +407,23 @@ mod tests {
     fn packages_have_the_names_of_their_distribution() {
         assert_eq!(packages("yum", &[MVN, RPMBUILD]), ["maven", "rpm-build"]);
         assert_eq!(packages("apt-get", &[RPMBUILD]), ["rpm"]);
+    }
+
+    #[test]
+    fn only_root_installs_and_only_if_the_task_may() {
+        let (root, other) = (Uid::from_raw(0), Uid::from_raw(1000));
+        let decide = |tool, installs, user| {
+            installer(&[RPMBUILD, PIP], "a reason", tool, installs, user).map_err(|advice| advice.to_string())
+        };
+        assert_eq!(decide(Some("yum"), Installs::WhatIsMissing, root), Ok("yum"));
+        let advice = "this machine lacks rpmbuild, pip3 (a reason); run as root: yum install rpm-build python3-pip";
+        for (installs, user) in
+            [(Installs::Nothing, root), (Installs::Nothing, other), (Installs::WhatIsMissing, other)]
+        {
+            assert_eq!(decide(Some("yum"), installs, user), Err(advice.to_owned()), "{installs:?}, {user}");
+        }
+        let advice = decide(None, Installs::WhatIsMissing, root).unwrap_err();
+        assert!(advice.contains("lacks rpmbuild, pip3") && advice.ends_with("install rpm python3-pip"), "{advice}");
     }
 
     #[test]

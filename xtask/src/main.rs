@@ -24,7 +24,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 
 use package::Family;
-use task::Task;
+use task::{Installs, Task};
 
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", about = "Demonstrate, test and measure kafka-node")]
@@ -45,9 +45,9 @@ enum Command {
         figure: bench::Figure,
     },
     /// Build the package for CentOS 7, EL8 and EL9, and print what it requires
-    Rpm(package::Options),
+    Rpm(PackageArgs),
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
-    Deb(package::Options),
+    Deb(PackageArgs),
     /// Check the licences and sources of the libraries, and GitHub's workflows
     Policy,
     /// Look for known vulnerabilities in the libraries (needs the internet)
@@ -64,6 +64,25 @@ enum Command {
     Testbed(testbed::Options),
 }
 
+#[derive(Debug, clap::Args)]
+struct PackageArgs {
+    #[command(flatten)]
+    options: package::Options,
+    /// Install what is missing: programs with apt-get, dnf or yum (needs root), and Rust's library with rustup
+    #[arg(long)]
+    install_tools: bool,
+}
+
+impl Command {
+    /// Operators build the packages, on machines that are not set aside for tests.
+    fn installs(&self) -> Installs {
+        match self {
+            Command::Rpm(args) | Command::Deb(args) if !args.install_tools => Installs::Nothing,
+            _ => Installs::WhatIsMissing,
+        }
+    }
+}
+
 fn main() -> ExitCode {
     match run(&Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
@@ -76,12 +95,12 @@ fn main() -> ExitCode {
 }
 
 fn run(command: &Command) -> Result<()> {
-    let task = &Task::begin()?;
+    let task = &Task::begin(command.installs())?;
     match command {
         Command::Demo(options) => demo::run(task, options),
         Command::Test(options) => suite::run(task, options),
-        Command::Rpm(options) => package::run(task, Family::Rpm, options).map(|_| ()),
-        Command::Deb(options) => package::run(task, Family::Deb, options).map(|_| ()),
+        Command::Rpm(args) => package::run(task, Family::Rpm, &args.options).map(|_| ()),
+        Command::Deb(args) => package::run(task, Family::Deb, &args.options).map(|_| ()),
         Command::Policy => policy::check(task),
         Command::Advisories => policy::advisories(task),
         Command::OldestRust(options) => oldest_rust::run(task, options),
@@ -89,5 +108,21 @@ fn run(command: &Command) -> Result<()> {
         Command::Readme => readme::run(task),
         Command::Bench { figure } => bench::run(task, figure),
         Command::Testbed(options) => testbed::run(task, options),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_package_is_built_without_installing_unless_asked_but_the_tests_install() {
+        let installs = |words: &str| Cli::parse_from(format!("xtask {words}").split(' ')).command.installs();
+        for words in ["rpm", "deb", "rpm --arch aarch64", "deb --binary a"] {
+            assert_eq!(installs(words), Installs::Nothing, "{words}");
+        }
+        for words in ["rpm --install-tools", "deb --install-tools", "test --all", "release-check"] {
+            assert_eq!(installs(words), Installs::WhatIsMissing, "{words}");
+        }
     }
 }

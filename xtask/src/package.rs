@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use nix::fcntl::{Flock, FlockArg};
 
 use crate::cargo;
-use crate::fetch::{self, DPKG_DEB, RPMBUILD};
+use crate::fetch::{self, DPKG_DEB, GZIP, READELF, RPMBUILD};
 use crate::files;
 use crate::process;
 use crate::task::{Task, seconds};
@@ -53,15 +53,27 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
         Family::Rpm => ("rpm", RPMBUILD, ["rpm", "-qp", "--requires"]),
         Family::Deb => ("deb", DPKG_DEB, ["dpkg-deb", "--showformat=${Depends}", "--show"]),
     };
-    fetch::programs(task, &[program], "it makes the package")?;
-    let binary = match &options.binary {
-        Some(binary) => binary.canonicalize().with_context(|| format!("find {}", binary.display()))?,
-        None => build(task, options.arch.unwrap_or(Arch::X86_64))?,
+    // Whatever is missing is named before the long build.
+    let mut needed = vec![program, READELF, GZIP];
+    if options.binary.is_none() {
+        needed.extend(fetch::needed_for_zig(task)?);
+    }
+    fetch::programs(task, &needed, "to build the package")?;
+    let given =
+        options.binary.as_ref().map(|path| path.canonicalize().with_context(|| format!("find {}", path.display())));
+    let given = given.transpose()?;
+    let (arch, rustc) = match &given {
+        Some(binary) => (Arch::of(binary, options.arch)?, fetch::own_rustc()),
+        None => {
+            let arch = options.arch.unwrap_or(Arch::X86_64);
+            (arch, fetch::rustc_for(task, arch)?)
+        }
     };
-    let arch = Arch::of(&binary, options.arch)?;
-    let (rustc, zig) = match options.binary {
-        Some(_) => (fetch::own_rustc(), None),
-        None => (fetch::rustc_for(task, arch)?, Some(fetch::zig(task)?.zig)),
+    let sysroot = cargo::sysroot(&rustc)?;
+    pack::notices::of_rust(&sysroot)?;
+    let (binary, zig) = match given {
+        Some(binary) => (binary, None),
+        None => (build(task, arch)?, Some(fetch::zig(task)?.zig)),
     };
     let topdir = task.target.join(format!("{name}/.build.{}", std::process::id()));
     let pack = Pack {
@@ -69,7 +81,7 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
         root: task.root.clone(),
         binary,
         arch: arch.name(),
-        sysroot: cargo::sysroot(&rustc)?,
+        sysroot,
         zig,
         pages: topdir.join("pages"),
         topdir,

@@ -34,13 +34,23 @@ pub struct Task {
     pub target: PathBuf,
     /// Downloads, logs of child processes, and the directories of demos and benchmarks.
     pub cache: PathBuf,
+    pub installs: Installs,
     begun: Instant,
+}
+
+/// What a task does about a missing program or Rust library. Every task may download into the cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Installs {
+    /// It runs the package manager or rustup.
+    WhatIsMissing,
+    /// It fails, and names the command that installs it.
+    Nothing,
 }
 
 impl Task {
     /// Finds the paths and starts the clock. SIGINT, SIGTERM and SIGHUP no longer kill the process: the task ends at
     /// its next wait, so that it can stop the processes that it started.
-    pub fn begin() -> Result<Self> {
+    pub fn begin(installs: Installs) -> Result<Self> {
         for signal in [SIGINT, SIGTERM, SIGHUP] {
             signal_hook::flag::register(signal, Arc::clone(&INTERRUPTED))?;
         }
@@ -50,7 +60,8 @@ impl Task {
         let cache = cache_from(|name| env::var_os(name).map(PathBuf::from))?;
         files::make_dir(&cache)?;
         let cache = cache.canonicalize()?;
-        Ok(Self { root: above(Path::new(&manifest), 1), target: above(&program, 2), cache, begun: Instant::now() })
+        let (root, target) = (above(Path::new(&manifest), 1), above(&program, 2));
+        Ok(Self { root, target, cache, installs, begun: Instant::now() })
     }
 
     /// Prints one line with the time since the task started.

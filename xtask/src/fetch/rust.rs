@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::package::Arch;
-use crate::task::Task;
+use crate::task::{Installs, Task};
 use crate::{conda, process};
 
 /// The release from conda-forge. It must not be older than `rust-version` in Cargo.toml.
@@ -22,6 +22,10 @@ pub fn rustc_for(task: &Task, arch: Arch) -> Result<PathBuf> {
     let place = task.cache.join(format!("rust-{CONDA_RUST}-{arch}"));
     if !place.is_dir() {
         let add = format!("rustup target add {target}");
+        ensure!(
+            task.installs == Installs::WhatIsMissing,
+            "Rust lacks its library for {arch}: run `{add}`, or add --install-tools, which can also use micromamba"
+        );
         task.print(format!("rust: {add}"));
         match process::run_logged(Command::new("rustup").args(["target", "add", &target]), &task.log("rust")) {
             Ok(()) if has_library(&target)? => return Ok(own_rustc()),

@@ -146,7 +146,7 @@ pub(super) fn of(pack: &Pack) -> io::Result<Vec<Entry>> {
         Family::Deb => DOC,
     };
     all.push(entry(&format!("{licences}/NOTICES"), Content::Text(notices::of_libraries(pack)?)));
-    all.push(entry(&format!("{licences}/NOTICES-rust.html"), Content::File(notices::of_rust(pack)?)));
+    all.push(entry(&format!("{licences}/NOTICES-rust.html"), Content::File(notices::of_rust(&pack.sysroot)?)));
     match pack.family {
         Family::Rpm => all.extend([
             // The configuration may contain passwords.

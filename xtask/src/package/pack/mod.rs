@@ -6,7 +6,7 @@
 
 mod contents;
 mod deb;
-mod notices;
+pub mod notices;
 mod rpm;
 
 use std::fs;

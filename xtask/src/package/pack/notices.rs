@@ -39,8 +39,8 @@ pub(super) fn of_libraries(pack: &Pack) -> io::Result<String> {
 }
 
 /// The file in which the compiler brings the notices of its standard library.
-pub(super) fn of_rust(pack: &Pack) -> io::Result<PathBuf> {
-    let (share, name) = (pack.sysroot.join("share"), "COPYRIGHT-library.html");
+pub fn of_rust(sysroot: &Path) -> io::Result<PathBuf> {
+    let (share, name) = (sysroot.join("share"), "COPYRIGHT-library.html");
     let places = ["doc/rust", "doc/rustc", "licenses/rust"].map(|below| share.join(below).join(name));
     let missing = format!("{} lacks Rust's licence notices ({name}): build with a Rust from rustup", share.display());
     places.into_iter().find(|path| path.is_file()).ok_or(io::Error::other(missing))
