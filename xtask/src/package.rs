@@ -27,6 +27,8 @@ use pack::Pack;
 
 /// The profile in Cargo.toml for the binary of a package. cargo reserves the name "package".
 pub const PROFILE: &str = "dist";
+/// The example that writes the manual pages and completions.
+const PAGES: &str = "pages";
 
 #[derive(Debug, clap::Args)]
 pub struct Options {
@@ -75,6 +77,10 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
         Some(binary) => (binary, None),
         None => (build(task, arch)?, Some(fetch::zig(task)?.zig)),
     };
+    let pages = match options.binary {
+        None if builds_pages(arch) => binary.with_file_name("examples").join(PAGES),
+        _ => cargo::example(task, PAGES, "debug")?,
+    };
     let topdir = task.target.join(format!("{name}/.build.{}", std::process::id()));
     let pack = Pack {
         family,
@@ -90,7 +96,7 @@ pub fn run(task: &Task, family: Family, options: &Options) -> Result<PathBuf> {
         moment: commit_time(task),
         xz_level: if options.quick { 0 } else { pack::XZ_LEVEL },
     };
-    let packed = packed(task, &pack, options.out.clone().unwrap_or_else(|| task.target.join(name)));
+    let packed = packed(task, &pack, &pages, options.out.clone().unwrap_or_else(|| task.target.join(name)));
     let _ = files::remove(&pack.topdir);
     let package = packed?;
     let (size, of_binary) = (cargo::size(&package)?, cargo::size(&pack.binary)?);
@@ -162,6 +168,7 @@ pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
             "--target",
         ])
         .arg(format!("{}.{CEILING}", arch.target()))
+        .args(if builds_pages(arch) { &["--example", PAGES][..] } else { &[] })
         .arg("--target-dir")
         .arg(&directory)
         .env("RUSTC", &rustc)
@@ -177,6 +184,11 @@ pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
     let size = cargo::size(&binary)?;
     task.print(format!("package: {}, {size}, needs glibc {newest} ({})", binary.display(), seconds(begun.elapsed())));
     Ok(binary)
+}
+
+/// Whether [`build`] also makes the example [`PAGES`], from the same compiled libraries. This machine must run it.
+fn builds_pages(arch: Arch) -> bool {
+    arch.name() == std::env::consts::ARCH
 }
 
 /// The flags that keep the directories of this machine out of the binary, whose panic messages name source files.
@@ -205,9 +217,8 @@ pub fn build_both(task: &Task) -> Result<()> {
     })
 }
 
-fn packed(task: &Task, pack: &Pack, out: PathBuf) -> Result<PathBuf> {
-    let mut write_pages = Command::new(cargo::example(task, "pages", "debug")?);
-    let written = process::run_logged(write_pages.arg(&pack.pages), &task.log("build"));
+fn packed(task: &Task, pack: &Pack, pages: &Path, out: PathBuf) -> Result<PathBuf> {
+    let written = process::run_logged(Command::new(pages).arg(&pack.pages), &task.log("build"));
     written.context("write manual pages and completions")?;
     let made = pack.build().context("make the package")?;
     deliver(&made, &out)
