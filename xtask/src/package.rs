@@ -5,6 +5,7 @@ mod arch;
 pub mod emulation;
 mod glibc;
 mod pack;
+mod progress;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -145,7 +146,7 @@ fn check_contents(
 /// Builds the binary, linked for CentOS 7.
 pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
     let (zig, rustc) = (fetch::zig(task)?, fetch::rustc_for(task, arch)?);
-    task.print(format!("package: building for {arch} and glibc {CEILING} (some minutes at first)"));
+    task.print(format!("package: building for {arch} and glibc {CEILING}; a first build takes about 15 minutes"));
     let begun = Instant::now();
     // zig compiles the old glibc here once and reuses it in later builds.
     let cache = task.cache.join("zig-cache");
@@ -177,7 +178,9 @@ pub fn build(task: &Task, arch: Arch) -> Result<PathBuf> {
         .env("CARGO_ZIGBUILD_ZIG_PATH", &zig.zig)
         .env("CARGO_ZIGBUILD_CACHE_DIR", cache.join("zigbuild"))
         .env("ZIG_GLOBAL_CACHE_DIR", cache.join("zig"));
-    process::run_logged(&mut command, &task.log(&format!("zigbuild-{arch}"))).context("build kafka-node with zig")?;
+    let log = task.log(&format!("zigbuild-{arch}"));
+    let print = |words: &str| task.print(format!("package: {arch}: {words}"));
+    progress::run(&mut command, &log, progress::INTERVAL, print).context("build kafka-node with zig")?;
     let binary = directory.join(arch.target()).join(PROFILE).join("kafka-node");
     let newest = arch.check_alignment(&binary).and_then(|()| newest_glibc(&binary));
     let newest = newest.with_context(|| format!("check {}", binary.display()))?;
