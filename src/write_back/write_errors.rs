@@ -28,15 +28,24 @@ struct WriteError {
 /// The error of `log_dir`, unless the machine has rebooted or the disk was mounted again since then.
 pub(super) fn earlier(state_dir: &Path, log_dir: &str) -> Option<String> {
     let error = read(state_dir).remove(log_dir)?;
-    (error.page_cache == kernel::page_cache(Path::new(log_dir))).then_some(error.text)
+    if error.page_cache == kernel::page_cache(Path::new(log_dir)) {
+        return Some(error.text);
+    }
+    // Linux 3.10 gives a later mount the same number again.
+    change(state_dir, |all| drop(all.remove(log_dir)));
+    None
 }
 
 pub(super) fn note(state_dir: &Path, log_dir: &str, text: &str) {
-    static WRITER: Mutex<()> = Mutex::new(());
     let error = WriteError { page_cache: kernel::page_cache(Path::new(log_dir)), text: text.to_owned() };
+    change(state_dir, |all| drop(all.insert(log_dir.to_owned(), error)));
+}
+
+fn change(state_dir: &Path, edit: impl FnOnce(&mut BTreeMap<String, WriteError>)) {
+    static WRITER: Mutex<()> = Mutex::new(());
     let _writer = lock(&WRITER);
     let mut all = read(state_dir);
-    all.insert(log_dir.to_owned(), error);
+    edit(&mut all);
     // Without the file, the warning lasts until the next reload.
     let _ =
         write_whole(&state_dir.join(FILE), &serde_json::to_vec(&all).unwrap_or_default(), 0o640, Durability::Process);
@@ -62,5 +71,22 @@ mod tests {
         let text = fs::read_to_string(state_dir.join(FILE)).unwrap();
         fs::write(state_dir.join(FILE), text.replace(&kernel::page_cache(Path::new("/a")), "an earlier boot")).unwrap();
         assert_eq!(found(), ["", "", ""]);
+    }
+
+    #[test]
+    fn an_error_does_not_return_with_the_number_of_its_mount() {
+        let dir = tempfile::tempdir().unwrap();
+        let state_dir = dir.path();
+        let replace = |from: &str, to: &str| {
+            let text = fs::read_to_string(state_dir.join(FILE)).unwrap();
+            fs::write(state_dir.join(FILE), text.replace(from, to)).unwrap();
+        };
+        let mount = kernel::page_cache(Path::new("/a"));
+        note(state_dir, "/a", "first");
+        replace(&mount, "another mount");
+        note(state_dir, "/b", "second");
+        assert_eq!(earlier(state_dir, "/a"), None);
+        replace("another mount", &mount);
+        assert_eq!(["/a", "/b"].map(|log_dir| earlier(state_dir, log_dir)), [None, Some("second".to_owned())]);
     }
 }
