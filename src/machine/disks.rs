@@ -4,8 +4,8 @@
 //! A child process writes ([`serve`]). It reads one directory a line from stdin, and exits at the end of that.
 //!
 //! A disk that is merely slow must not count as stalled, and on a busy one a sync can take many seconds. So the wait
-//! counts only from the last write that the block device has completed, for any process. ZFS, btrfs and NFS have no such
-//! counter. There the wait counts only while the JVM itself waits for a disk, and has no storage traffic.
+//! counts only from the last sign of life of its `block_devices`. ZFS, btrfs and NFS have no such counters. There the
+//! wait counts only while the JVM itself waits for a disk, and has no storage traffic.
 //!
 //! Absent on purpose: write errors. The JVM gets them too, and handles them itself.
 //!
@@ -21,18 +21,18 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Child;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::stat::{major, minor};
 use serde::{Deserialize, Serialize};
 
-use crate::model::{DeviceActivity, DeviceRequests, ProbeTimes, ProcessState};
+use crate::model::{DeviceActivity, Moment, ProbeTimes, ProcessState};
 use crate::supervisor::policy::{DISK_AGAIN, PROGRESS_BYTES};
 
 use super::background::{Worker, spawn};
-use super::clock::unix_millis;
+use super::block_devices::{Stack, Watch};
+use super::clock::{Clock, unix_millis};
 use super::deadline::Deadline;
 use super::disk_child::{self, Polled, send};
 use super::process_counters::{self, ProcessCounters};
@@ -53,16 +53,6 @@ const LONGEST_REST: Duration = Duration::from_secs(60);
 /// After this long without any traffic of the JVM, a few pages are no sign of life. It also writes its counters and its
 /// log of collections, usually to another disk.
 const LONG_QUIET: Duration = Duration::from_secs(5);
-
-/// Fields of a block device's file `stat`.
-const COMPLETED_READS: usize = 0;
-const SECTORS_READ: usize = 2;
-const COMPLETED_WRITES: usize = 4;
-const SECTORS_WRITTEN: usize = 6;
-const WRITE_MILLIS: usize = 7;
-const IN_FLIGHT: usize = 8;
-/// The unit of that file, for any device.
-const SECTOR: u64 = 512;
 
 /// How many writes to a directory are remembered.
 const TIMED_WRITES: usize = 4;
@@ -102,10 +92,12 @@ struct Directory {
     requested: Option<Instant>,
     /// When the child began that write. A child that does not run says nothing about the disk.
     begun: Option<Instant>,
-    /// Since when that write has waited without a sign of life of the disk, and the counter of such signs.
+    /// Its block devices during that write.
+    watch: Watch,
+    /// If they have no counters: since when the JVM has waited without storage traffic, and its bytes of such traffic.
     quiet: Option<(Instant, u64)>,
-    /// After a write: until when the disk may rest, and how many writes the device had completed at the last look.
-    rest: Option<(Deadline, u64)>,
+    /// After a write: until when the disk may rest, and its block devices since then.
+    rest: Option<(Deadline, Watch)>,
     history: History,
 }
 
@@ -133,7 +125,7 @@ enum Step {
 struct Machine {
     /// Starts the writer, with this end of the connection.
     start: fn(UnixStream) -> io::Result<Option<Child>>,
-    completed_writes: fn(u64) -> Option<u64>,
+    stack: fn(u64) -> Option<Stack>,
     process: fn(i32) -> Option<ProcessCounters>,
 }
 
@@ -142,7 +134,7 @@ impl Disks {
     /// each directory's JVM. Blocks.
     pub fn probe(&self, used: &BTreeMap<PathBuf, i32>, limit: Duration) -> Vec<Pending> {
         let process = |pid| process_counters::read(Path::new("/proc"), pid).ok();
-        self.probe_on(Machine { start: start_child, completed_writes, process }, used, limit)
+        self.probe_on(Machine { start: start_child, stack: Stack::of, process }, used, limit)
     }
 
     /// Of the directories of the last probe, once a write has begun there.
@@ -177,23 +169,11 @@ impl Disks {
         self.request(machine, used);
         let is_pending = |state: &State, path| state.directories.get(path).is_some_and(|it| it.requested.is_some());
         let mut state = self.wait(limit, |state| used.keys().any(|path| is_pending(state, path)));
-        let pending =
-            state.directories.iter_mut().filter(|(_, it)| it.begun.is_some()).filter_map(|(path, directory)| {
-                let pid = *used.get(path)?;
-                let of_jvm = || (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
-                let completed = directory.device.and_then(machine.completed_writes);
-                let signs = completed.or_else(|| Some(of_jvm()?.storage_bytes));
-                let before = directory.quiet.map(|(_, before)| before);
-                let noise = if completed.is_some() { 0 } else { PROGRESS_BYTES };
-                directory.quiet =
-                    signs.map(|signs| (quiet_since(directory.quiet, signs, noise, Instant::now()), signs));
-                let device = match completed {
-                    None => DeviceActivity::Unknown,
-                    Some(_) if before.is_some() && before != signs => DeviceActivity::Busy,
-                    Some(_) => DeviceActivity::Quiet,
-                };
-                Some((path.clone(), directory.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed()), device))
-            });
+        let begun = state.directories.iter_mut().filter(|(_, it)| it.begun.is_some());
+        let pending = begun.filter_map(|(path, directory)| {
+            let (since, device) = directory.look(machine, *used.get(path)?);
+            Some((path.clone(), since, device))
+        });
         pending.collect()
     }
 
@@ -215,11 +195,12 @@ impl Disks {
             if directory.requested.is_some() {
                 continue;
             }
-            if let Some((until, before)) = directory.rest.take()
+            if let Some((until, mut watch)) = directory.rest.take()
                 && !until.is_over()
-                && let Some(completed) = directory.device.and_then(machine.completed_writes).filter(|it| *it != before)
+                && let Some(stack) = directory.device.and_then(machine.stack)
+                && watch.look(stack, now()).is_busy
             {
-                directory.rest = Some((until, completed));
+                directory.rest = Some((until, watch));
                 continue;
             }
             directory.requested = send(writer, path).ok().map(|()| Instant::now());
@@ -256,8 +237,12 @@ impl Disks {
                 let took = directory.requested.map_or(Duration::ZERO, |at| at.elapsed());
                 let pause = (took * REST_FACTOR).min(LONGEST_REST);
                 // A shorter rest is over before the next probe.
-                let completed = directory.device.filter(|_| pause >= DISK_AGAIN).and_then(machine.completed_writes);
-                let rest = completed.map(|completed| (Deadline::after(pause), completed));
+                let stack = if pause >= DISK_AGAIN { directory.device.and_then(machine.stack) } else { None };
+                let rest = stack.map(|stack| {
+                    let mut watch = Watch::default();
+                    watch.look(stack, now());
+                    (Deadline::after(pause), watch)
+                });
                 let mut history = std::mem::take(&mut directory.history);
                 if history.times.len() == TIMED_WRITES {
                     history.times.remove(0);
@@ -281,11 +266,26 @@ impl Disks {
     }
 }
 
+impl Directory {
+    /// While a write is pending: the time since the last sign of life of the disk, and what its devices do.
+    fn look(&mut self, machine: Machine, pid: i32) -> (Duration, DeviceActivity) {
+        if let Some(stack) = self.device.and_then(machine.stack) {
+            self.quiet = None;
+            let verdict = self.watch.look(stack, now());
+            return (verdict.quiet, if verdict.is_busy { DeviceActivity::Busy } else { DeviceActivity::Quiet });
+        }
+        self.watch = Watch::default();
+        let jvm = (machine.process)(pid).filter(|it| it.state == ProcessState::Uninterruptible);
+        self.quiet = jvm.map(|it| (quiet_since(self.quiet, it.storage_bytes, Instant::now()), it.storage_bytes));
+        (self.quiet.map_or(Duration::ZERO, |(since, _)| since.elapsed()), DeviceActivity::Unknown)
+    }
+}
+
 /// Watches the block devices of some directories, and writes nothing: a probe file of root would block the supervisor's.
 pub struct Devices {
-    /// Each device, and how many writes it had completed at the last look. Empty if a directory does not respond.
-    devices: Vec<(u64, Option<u64>)>,
-    counter: fn(u64, usize) -> Option<u64>,
+    /// By the device of each file system. Empty if a directory does not respond.
+    devices: BTreeMap<u64, Watch>,
+    stack: fn(u64) -> Option<Stack>,
 }
 
 impl Devices {
@@ -294,28 +294,33 @@ impl Devices {
         let deadline = Deadline::after(limit);
         let looks = Vec::from_iter(directories.into_iter().map(|path| spawn(move || fs::metadata(path).ok())));
         let found: Option<Vec<_>> = looks.iter().map(|look| look.wait(deadline)).collect();
-        Devices { devices: found.into_iter().flatten().flatten().map(|it| (it.dev(), None)).collect(), counter }
+        let devices = found.into_iter().flatten().flatten().map(|it| (it.dev(), Watch::default())).collect();
+        Devices { devices, stack: Stack::of }
     }
 
     /// Whether one of them has completed a write since the last call, and none has requests that it does not complete.
     pub fn are_busy(&mut self) -> bool {
         let (mut works, mut hangs) = (false, false);
-        for (device, last) in &mut self.devices {
-            let completed = (self.counter)(*device, COMPLETED_WRITES);
-            let has_written = std::mem::replace(last, completed).is_some_and(|before| Some(before) != completed);
-            works |= has_written;
-            hangs |= !has_written && (self.counter)(*device, IN_FLIGHT).is_some_and(|requests| requests > 0);
+        for (device, watch) in &mut self.devices {
+            let Some(stack) = (self.stack)(*device) else { continue };
+            let verdict = watch.look(stack, now());
+            works |= verdict.is_busy;
+            hangs |= verdict.hangs;
         }
         works && !hangs
     }
 }
 
-/// Since when a disk shows no sign of life, given the last look and the counter of `signs` at `now`. A growth of up to
-/// `noise` does not end a long quiet.
-fn quiet_since(last: Option<(Instant, u64)>, signs: u64, noise: u64, now: Instant) -> Instant {
+/// Since when a JVM has no storage traffic, given the last look and its `bytes` of such traffic at `now`.
+fn quiet_since(last: Option<(Instant, u64)>, bytes: u64, now: Instant) -> Instant {
     let Some((since, before)) = last else { return now };
-    let ignored = if now.duration_since(since) >= LONG_QUIET { noise } else { 0 };
-    if signs.abs_diff(before) <= ignored { since } else { now }
+    let ignored = if now.duration_since(since) >= LONG_QUIET { PROGRESS_BYTES } else { 0 };
+    if bytes.abs_diff(before) <= ignored { since } else { now }
+}
+
+fn now() -> Moment {
+    static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
+    CLOCK.now()
 }
 
 fn start_child(connection: UnixStream) -> io::Result<Option<Child>> {
@@ -382,34 +387,6 @@ pub(crate) fn stamp_of(directory: &Path) -> Option<u64> {
     PROBE.read(directory)
 }
 
-/// How many writes a block device has completed; `None` for NFS, ZFS and others that have no single device.
-fn completed_writes(device: u64) -> Option<u64> {
-    counter(device, COMPLETED_WRITES)
-}
-
-/// `None` as for [`completed_writes`].
-pub(crate) fn requests(device: u64) -> Option<DeviceRequests> {
-    let counters = counters(device)?;
-    let field = |at: usize| counters.get(at).copied();
-    Some(DeviceRequests {
-        number: device,
-        reads: field(COMPLETED_READS)?,
-        writes: field(COMPLETED_WRITES)?,
-        write_millis: field(WRITE_MILLIS)?,
-        bytes_read: field(SECTORS_READ)?.saturating_mul(SECTOR),
-        bytes_written: field(SECTORS_WRITTEN)?.saturating_mul(SECTOR),
-    })
-}
-
-fn counter(device: u64, field: usize) -> Option<u64> {
-    counters(device)?.get(field).copied()
-}
-
-fn counters(device: u64) -> Option<Vec<u64>> {
-    let stat = fs::read_to_string(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))).ok()?;
-    Some(stat.split_whitespace().map_while(|word| word.parse().ok()).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -432,7 +409,7 @@ mod tests {
         }
     }
 
-    const WORKING: Machine = Machine { start: |it| writer(it, write), completed_writes: |_| None, process: |_| None };
+    const WORKING: Machine = Machine { start: |it| writer(it, write), stack: |_| None, process: |_| None };
 
     fn data() -> BTreeMap<PathBuf, i32> {
         BTreeMap::from([(PathBuf::from("/data"), 42)])
@@ -462,6 +439,14 @@ mod tests {
     fn growing() -> u64 {
         static COUNTER: AtomicU64 = AtomicU64::new(0);
         COUNTER.fetch_add(1, Ordering::SeqCst)
+    }
+
+    fn busy(_: u64) -> Option<Stack> {
+        Some(Stack::of_disk(growing(), 1))
+    }
+
+    fn idle(_: u64) -> Option<Stack> {
+        Some(Stack::of_disk(5, 0))
     }
 
     #[test]
@@ -504,14 +489,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Devices::of(vec![dir.path().to_owned(), dir.path().join("missing")], AMPLE).devices.len(), 1);
         // Device 1 works, 2 is idle, 3 hangs, and 4 has no counters.
-        let counter = |device, field| match (device, field) {
-            (1, _) => Some(growing()),
-            (2, IN_FLIGHT) => Some(0),
-            (2 | 3, _) => Some(5),
+        let stack = |device| match device {
+            1 => busy(device),
+            2 => idle(device),
+            3 => Some(Stack::of_disk(5, 5)),
             _ => None,
         };
         let busy = |devices: &[u64]| {
-            let mut devices = Devices { devices: devices.iter().map(|it| (*it, None)).collect(), counter };
+            let mut devices = Devices { devices: devices.iter().map(|it| (*it, Watch::default())).collect(), stack };
             !devices.are_busy() && devices.are_busy()
         };
         assert_eq!([&[1][..], &[1, 2, 4], &[1, 3], &[2], &[4]].map(busy), [true, true, false, false, false]);
@@ -520,7 +505,7 @@ mod tests {
 
     #[test]
     fn a_child_that_does_not_start_proves_nothing() {
-        let machine = Machine { start: |_| Err(io::Error::other("no memory")), completed_writes: Some, ..WORKING };
+        let machine = Machine { start: |_| Err(io::Error::other("no memory")), stack: idle, ..WORKING };
         assert_eq!(Disks::default().probe_on(machine, &data(), AMPLE), []);
     }
 
@@ -546,9 +531,8 @@ mod tests {
             }
             Ok(())
         }
-        let completed_writes = |_| Some(COMPLETED.load(Ordering::SeqCst));
-        let (disks, machine) =
-            (Disks::default(), Machine { start: |it| writer(it, slow), completed_writes, ..WORKING });
+        let stack = |_| Some(Stack::of_disk(COMPLETED.load(Ordering::SeqCst), 0));
+        let (disks, machine) = (Disks::default(), Machine { start: |it| writer(it, slow), stack, ..WORKING });
         let writes_after = |others| {
             COMPLETED.fetch_add(others, Ordering::SeqCst);
             assert_eq!(disks.probe_on(machine, &data(), AMPLE), []);
@@ -559,14 +543,14 @@ mod tests {
 
     #[test]
     fn even_the_first_write_counts_only_while_the_device_completes_nothing() {
-        assert!(stalls(Machine { completed_writes: Some, ..WORKING })[4] >= SHORT * 4);
-        assert_eq!(stalls(Machine { completed_writes: |_| Some(growing()), ..WORKING }), [Duration::ZERO; 5]);
+        assert!(stalls(Machine { stack: idle, ..WORKING })[4] >= SHORT * 4);
+        assert_eq!(stalls(Machine { stack: busy, ..WORKING }), [Duration::ZERO; 5]);
     }
 
     #[test]
     fn a_pending_write_comes_with_what_its_device_does() {
-        let device = |completed_writes: fn(u64) -> Option<u64>| {
-            let machine = Machine { start: |it| writer(it, blocks), completed_writes, ..WORKING };
+        let device = |stack: fn(u64) -> Option<Stack>| {
+            let machine = Machine { start: |it| writer(it, blocks), stack, ..WORKING };
             let (disks, deadline) = (Disks::default(), Deadline::after(AMPLE));
             while disks.lock().directories.values().all(|it| it.device.is_none()) {
                 assert!(!deadline.is_over());
@@ -575,19 +559,18 @@ mod tests {
             disks.probe_on(machine, &data(), SHORT);
             disks.probe_on(machine, &data(), SHORT)[0].2
         };
-        assert_eq!(device(|_| Some(growing())), DeviceActivity::Busy);
-        assert_eq!(device(Some), DeviceActivity::Quiet);
+        assert_eq!(device(busy), DeviceActivity::Busy);
+        assert_eq!(device(idle), DeviceActivity::Quiet);
         assert_eq!(device(|_| None), DeviceActivity::Unknown);
     }
 
     #[test]
     fn a_few_pages_of_the_jvm_prevent_a_stall_but_do_not_end_one() {
         let began = Instant::now();
-        let lasts = |after, signs, noise| quiet_since(Some((began, 0)), signs, noise, began + after) == began;
-        assert!(lasts(LONG_QUIET * 6, 32 * 1024, PROGRESS_BYTES));
-        assert!(!lasts(LONG_QUIET / 2, 4096, PROGRESS_BYTES), "a broker with little traffic");
-        assert!(!lasts(LONG_QUIET * 6, 1 << 20, PROGRESS_BYTES));
-        assert!(!lasts(LONG_QUIET * 6, 1, 0), "each write of a device counts");
+        let lasts = |after, bytes| quiet_since(Some((began, 0)), bytes, began + after) == began;
+        assert!(lasts(LONG_QUIET * 6, 32 * 1024));
+        assert!(!lasts(LONG_QUIET / 2, 4096), "a broker with little traffic");
+        assert!(!lasts(LONG_QUIET * 6, 1 << 20));
     }
 
     #[test]

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::jvm::hsperf;
+use crate::machine::block_devices::Stack;
 use crate::machine::cgroup::CpuCgroups;
 use crate::machine::clock::{Clock, unix_millis};
 use crate::machine::deadline::Deadline;
-use crate::machine::disks::{self, Disks, Timing};
+use crate::machine::disks::{Disks, Timing};
 use crate::machine::host::HostRoot;
 use crate::machine::process_counters::Stat;
 use crate::model::{NodeName, Role};
@@ -127,12 +128,14 @@ impl Sampler {
     fn directory(&self, Timing { path, pid, device, probes }: Timing) -> Directory {
         let config = &self.plan.config;
         let has_records = config.this_node().roles.kafka && config.kafka.log_dirs.contains(&path);
+        let stack = device.and_then(Stack::of).unwrap_or_default();
         Directory {
             path: path.display().to_string(),
             pid,
             has_records,
             probes,
-            device: device.and_then(disks::requests),
+            timed: stack.timed(),
+            disks: stack.disks(),
         }
     }
 

@@ -13,10 +13,10 @@ pub struct ProbeTimes {
     pub pending: Duration,
 }
 
-/// The completed requests of a block device.
+/// The requests of a block device. A disk counts them when they end, but a volume may do so when they begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeviceRequests {
-    /// Of the device. Directories on one disk have the same.
+    /// Of the device.
     pub number: u64,
     pub reads: u64,
     pub writes: u64,

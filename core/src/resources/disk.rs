@@ -81,14 +81,15 @@ pub(super) fn of_broker(window: Window<'_>) -> Option<(&str, Shortage)> {
 /// replicas over its disks by their number, so the busy ones may share one.
 pub(super) fn is_busiest(window: Window, path: &str) -> bool {
     let directories = window.0.last().into_iter().flat_map(|it| &it.directories).filter(|it| it.has_records);
-    let loads = directories.filter_map(|directory| {
-        let rate = |counter| device_rate(window, directory, counter) as u64;
-        let load = DiskLoad { read: rate(|it| it.bytes_read), written: rate(|it| it.bytes_written) };
-        Some((directory.path.as_str(), directory.device?.number, load))
-    });
-    let Some((_, device, load)) = loads.clone().find(|(of, ..)| *of == path) else { return false };
-    let others = loads.filter(|(_, other, _)| *other != device).map(|(.., load)| load);
-    others.reduce(DiskLoad::highest_of).is_some_and(|highest| load.exceeds(highest))
+    let Some(own) = directories.clone().find(|it| it.path == path) else { return false };
+    let load = |directory: &Directory, disk: &DeviceRequests| {
+        let rate = |counter| device_rate(window, directory, disk, counter) as u64;
+        DiskLoad { read: rate(|it| it.bytes_read), written: rate(|it| it.bytes_written) }
+    };
+    let all = directories.flat_map(|directory| directory.disks.iter().map(move |disk| (directory, disk)));
+    let others = all.filter(|(_, disk)| own.disks.iter().all(|it| it.number != disk.number));
+    let highest = others.map(|(directory, disk)| load(directory, disk)).reduce(DiskLoad::highest_of);
+    highest.is_some_and(|highest| own.disks.iter().any(|disk| load(own, disk).exceeds(highest)))
 }
 
 /// A slow disk of a quorum member.
@@ -112,17 +113,31 @@ fn slowest(window: Window<'_>, counts: impl Fn(&Directory) -> bool) -> Option<(&
 }
 
 fn time_of(window: Window, directory: &Directory) -> Duration {
-    let rate = |counter| device_rate(window.last(RECENT), directory, counter);
-    let writes = rate(|it| it.writes);
-    let millis = ratio(rate(|it| it.write_millis), writes).unwrap_or_default();
+    // An array is as slow as its slowest member.
+    let mut millis: f64 = 0.0;
+    let mut requests: f64 = 0.0;
+    for device in &directory.timed {
+        let rate = |counter| device_rate(window.last(RECENT), directory, device, counter);
+        let writes = rate(|it| it.writes);
+        millis = millis.max(ratio(rate(|it| it.write_millis), writes).unwrap_or_default());
+        requests = requests.max(writes + rate(|it| it.reads));
+    }
     let of_device = Duration::from_micros((millis * 1000.0) as u64);
     // After a short stall the last probe stays slow for up to a minute. It must not condemn a disk that works again.
     let has_long_waits = window.last(RECENT).0.iter().any(|it| it.looks.still_waiting > 0);
-    let works = writes + rate(|it| it.reads) >= BRISK && !has_long_waits;
+    let works = requests >= BRISK && !has_long_waits;
     of_device.max(if works { directory.probes.fresh() } else { directory.probes.smoothed() })
 }
 
-fn device_rate(window: Window, directory: &Directory, counter: fn(DeviceRequests) -> u64) -> f64 {
-    let value = |sample: &Sample| sample.directories.iter().find(|it| it.path == directory.path)?.device.map(counter);
+fn device_rate(
+    window: Window,
+    directory: &Directory,
+    device: &DeviceRequests,
+    counter: fn(DeviceRequests) -> u64,
+) -> f64 {
+    let value = |sample: &Sample| {
+        let then = sample.directories.iter().find(|it| it.path == directory.path)?;
+        then.timed.iter().chain(&then.disks).find(|it| it.number == device.number).copied().map(counter)
+    };
     window.rate(value).unwrap_or_default()
 }

@@ -116,7 +116,10 @@ pub struct Directory {
     /// It is one of `log.dirs`. Any other has only metadata.
     pub has_records: bool,
     pub probes: ProbeTimes,
-    pub device: Option<DeviceRequests>,
+    /// The devices that measure the time of its writes: its volume, or else the members of that.
+    pub timed: Vec<DeviceRequests>,
+    /// The real disks below it, with the requests of all their volumes.
+    pub disks: Vec<DeviceRequests>,
 }
 
 /// Counts of looks at the threads that serve requests.

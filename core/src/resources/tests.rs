@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{NodeFacts, NodeName, ResourceUse, Role, Shortage};
+use crate::model::{DeviceRequests, NodeFacts, NodeName, ResourceUse, Role, Shortage};
 
 use super::sample::{Details, Directory, Jvm, Looks, Quota, Sample, Segments};
 use super::watch::{Findings, Place, Watch};
@@ -69,9 +69,16 @@ fn disk(sample: &mut Sample, probes: &[u64], waiting: u32) {
 }
 
 fn device(sample: &mut Sample, writes: u64, millis_each: u64) {
-    let device = sample.directories[0].device.get_or_insert_default();
+    let device = numbered(&mut sample.directories[0].timed, 0);
     device.writes += writes;
     device.write_millis += writes * millis_each;
+}
+
+fn numbered(devices: &mut Vec<DeviceRequests>, number: u64) -> &mut DeviceRequests {
+    if devices.iter().all(|it| it.number != number) {
+        devices.push(DeviceRequests { number, ..DeviceRequests::default() });
+    }
+    devices.iter_mut().find(|it| it.number == number).unwrap()
 }
 
 /// In percent of both cores.
@@ -115,17 +122,28 @@ fn a_disk_needs_both_slow_writes_and_a_waiting_broker() {
 }
 
 #[test]
+fn an_array_is_as_slow_as_its_slowest_member() {
+    let text = named(|it| {
+        disk(it, &[2], 8);
+        device(it, 300, 1);
+        let sick = numbered(&mut it.directories[0].timed, 1);
+        sick.writes += 3;
+        sick.write_millis += 4500;
+    });
+    assert!(text.contains("takes 1500 ms"), "{text}");
+}
+
+#[test]
 fn a_slow_disk_is_compared_with_the_other_disks_of_its_broker() {
-    // The device of a second log directory, and the megabytes a second that it gets beside 30.
+    // The disk of a second log directory, and the megabytes a second that it gets beside 30.
     let is_busiest = |number, megabytes: u64| {
         let mut node = Node::new();
         node.counters.directories.push(Directory { path: "/other".into(), has_records: true, ..Directory::default() });
         node.run(30, |it| {
             disk(it, &[400], 8);
-            it.directories[0].device.get_or_insert_default().bytes_written += 30_000_000;
-            let other = it.directories[1].device.get_or_insert_default();
-            other.number = number;
-            other.bytes_written += megabytes * 1_000_000;
+            numbered(&mut it.directories[0].disks, 9).bytes_written += 1_000_000;
+            numbered(&mut it.directories[0].disks, 0).bytes_written += 30_000_000;
+            numbered(&mut it.directories[1].disks, number).bytes_written += megabytes * 1_000_000;
         });
         assert_eq!(node.findings.slow_directory.as_deref(), Some("/data"));
         node.findings.is_busiest
