@@ -33,6 +33,8 @@ const PORTS: [u16; 6] = [2181, 2888, 3888, 9092, 9093, secured::PORT];
 /// service as ready, nor inherit its watchdog.
 pub const SYSTEMD_VARIABLES: [&str; 6] =
     ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_FDS", "LISTEN_PID", "KAFKA_NODE_NAME"];
+/// The file that Kafka writes into each log directory during a clean stop.
+pub const CLEAN_STOP: &str = ".kafka_cleanshutdown";
 /// The id of every cluster without ZooKeeper.
 pub const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 /// The keys of `[controller]` for [`Variant::combined`].

@@ -17,7 +17,7 @@ use nix::sys::signal::Signal;
 
 use crate::cargo;
 use crate::cluster::secured::{self, Security};
-use crate::cluster::{Cluster, ClusterSpec, STOP_LIMIT, Variant, clear_run_dir, make_run_dir, within};
+use crate::cluster::{CLEAN_STOP, Cluster, ClusterSpec, STOP_LIMIT, Variant, clear_run_dir, make_run_dir, within};
 use crate::fetch::{self, Fetched};
 use crate::files;
 use crate::process::{self, ProcessId};
@@ -30,8 +30,6 @@ const TEST_PORT: u16 = 29030;
 const VERIFY_TRIES: usize = 3;
 /// The interval between two status queries.
 const STATUS_INTERVAL: Duration = Duration::from_millis(300);
-/// The file that Kafka writes into each log directory during a clean stop.
-const CLEAN_STOP: &str = ".kafka_cleanshutdown";
 /// The process names of a supervisor and of a JVM.
 const SUPERVISOR: &str = "kafka-node";
 const JVM: &str = "java";

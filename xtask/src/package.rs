@@ -2,6 +2,7 @@
 //! size and requirements. The step `package` of the tests does the same with a debug binary.
 
 mod arch;
+pub mod centos;
 pub mod emulation;
 mod glibc;
 mod pack;
@@ -127,20 +128,25 @@ fn check_contents(
     package: &Path,
     command_for: impl FnOnce(&Path) -> Command,
 ) -> Result<()> {
-    let unpack = match family {
-        Family::Rpm => r#"rpm2archive - <"$0" | tar -xz"#,
-        Family::Deb => r#"dpkg-deb -x "$0" ."#,
-    };
     let tree = task.target.join(format!("suite/unpacked.{}", std::process::id()));
-    files::remove(&tree)?;
-    files::make_dir(&tree)?;
-    process::output(Command::new("sh").args(["-c", unpack]).arg(package).current_dir(&tree))?;
+    unpack(family, package, &tree)?;
     let said = process::output(command_for(&tree.join("usr/bin/kafka-node")).arg("--version"))?;
     ensure!(said == format!("kafka-node {}\n", version(task)?), "{} contains {said}", package.display());
     for file in ["man/man1/kafka-node.1.gz", "bash-completion/completions/kafka-node"] {
         ensure!(tree.join("usr/share").join(file).is_file(), "{} lacks {file}", package.display());
     }
     files::remove(&tree)
+}
+
+/// Replaces `tree` by the files of a package.
+fn unpack(family: Family, package: &Path, tree: &Path) -> Result<()> {
+    let script = match family {
+        Family::Rpm => r#"rpm2archive - <"$0" | tar -xz"#,
+        Family::Deb => r#"dpkg-deb -x "$0" ."#,
+    };
+    files::remove(tree)?;
+    files::make_dir(tree)?;
+    process::output(Command::new("sh").args(["-c", script]).arg(package).current_dir(tree)).map(drop)
 }
 
 /// Builds the binary, linked for CentOS 7.

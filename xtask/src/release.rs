@@ -12,7 +12,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use crate::package::{self, Arch, emulation};
+use crate::package::{self, Arch, Family, centos, emulation};
 use crate::suite;
 use crate::task::{Task, check_interrupt};
 use crate::testbed::{self, Clients};
@@ -127,6 +127,10 @@ fn perform(task: &Task, work: &Work, clients: Clients) -> Result<String> {
                 emulation::run_packaged(task, *family, &package)?;
             }
             Ok(package.display().to_string())
+        }
+        Work::Centos7 => {
+            let rpm = build(Family::Rpm, Arch::X86_64, Some(task.target.join(DIRECTORY).join("centos-7-rpm")))?;
+            centos::test(task, &rpm)
         }
         Work::Emulate => emulation::test(task, &package::build(task, Arch::Aarch64)?),
         Work::Variants => crate::suite::variants(task),

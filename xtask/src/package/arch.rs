@@ -77,7 +77,7 @@ impl fmt::Display for Arch {
     }
 }
 
-fn readelf(binary: &Path, part: &str) -> Result<String> {
+pub(super) fn readelf(binary: &Path, part: &str) -> Result<String> {
     process::output(Command::new("readelf").args(["--wide", part]).arg(binary).env("LC_ALL", "C"))
 }
 

@@ -22,7 +22,7 @@ fn is_input(work: &Work, path: &str) -> bool {
             matches!(work, Work::Variants | Work::Emulate)
         }
         ["tests", "processes", ..] => matches!(work, Work::Emulate),
-        ["README.md" | "CHANGELOG.md"] => matches!(work, Work::Package(..) | Work::Bed { .. }),
+        ["README.md" | "CHANGELOG.md"] => matches!(work, Work::Package(..) | Work::Centos7 | Work::Bed { .. }),
         ["xtask", "testbed", ..] | ["xtask", "src", "testbed" | "testbed.rs", ..] => matches!(work, Work::Bed { .. }),
         ["ansible", ..] => work.scenarios().iter().any(|(name, ..)| *name == "ansible"),
         _ => true,
@@ -74,7 +74,7 @@ mod tests {
         for part in parts::all()? {
             let folders: &[&str] = match part.work {
                 Work::Build => &[],
-                Work::Package(..) => &["rpm", "xtask/src/package"],
+                Work::Package(..) | Work::Centos7 => &["rpm", "xtask/src/package"],
                 Work::Bed { .. } => &["rpm", "xtask/src/package", "xtask/src/testbed"],
                 Work::Emulate => &["tests/processes", "tests/support"],
                 Work::Variants => &["tests/kafka", "tests/support"],

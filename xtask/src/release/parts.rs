@@ -29,6 +29,7 @@ pub struct Part {
 pub enum Work {
     Build,
     Package(Family, Arch),
+    Centos7,
     Emulate,
     Variants,
     Schedules,
@@ -54,6 +55,7 @@ impl fmt::Display for Work {
             Work::Build => write!(f, "compile for both architectures"),
             Work::Package(Family::Rpm, arch) => write!(f, "build the RPM for {arch}"),
             Work::Package(Family::Deb, arch) => write!(f, "build the .deb for {arch}"),
+            Work::Centos7 => write!(f, "run the RPM's program on the glibc of CentOS 7, with Java 11 and Kafka 2.6"),
             Work::Emulate => write!(f, "test the binary for aarch64 under emulation"),
             Work::Variants => write!(f, "the variants of the long tests on real clusters"),
             Work::Schedules => write!(f, "the simulations with all schedules"),
@@ -73,6 +75,7 @@ pub fn all() -> Result<Vec<Part>> {
         ("deb", Work::Package(Family::Deb, Arch::X86_64)),
         ("rpm-aarch64", Work::Package(Family::Rpm, Arch::Aarch64)),
         ("deb-aarch64", Work::Package(Family::Deb, Arch::Aarch64)),
+        ("centos-7", Work::Centos7),
         ("emulated", Work::Emulate),
         ("variants", Work::Variants),
         ("schedules", Work::Schedules),
