@@ -528,7 +528,10 @@ fn shared_disk(disks: &[DiskFacts], found: &mut Findings) {
     if zookeeper.iter().any(|disk| disk.key == DATA_LOG_DIR) {
         zookeeper.retain(|disk| disk.key == DATA_LOG_DIR);
     }
-    let one_disk = |one: &DiskFacts, other: &DiskFacts| matches!((&one.mount, &other.mount), (Ok(one), Ok(other)) if one.device == other.device);
+    let one_disk = |one: &DiskFacts, other: &DiskFacts| {
+        matches!((&one.mount, &other.mount), (Ok(one), Ok(other)) if one.device == other.device)
+            || one.real_disks.iter().any(|disk| other.real_disks.contains(disk))
+    };
     let pair = zookeeper.iter().find_map(|one| Some((one, kafka.iter().find(|other| one_disk(one, other))?)));
     if let Some((one, other)) = pair {
         let (one, other) = (one.path.display(), other.path.display());

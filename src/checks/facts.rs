@@ -209,6 +209,8 @@ pub struct DiskFacts {
     pub key: &'static str,
     pub path: PathBuf,
     pub mount: Fact<Mount>,
+    /// The numbers of the disks below that mount's partition, logical volume or array; empty if they are not known.
+    pub real_disks: Vec<u64>,
     /// The owner of the directory; `None` if the directory does not exist or cannot be examined.
     pub owner: Option<String>,
     /// A file of the service in the directory that belongs to another user, and the name of that user.

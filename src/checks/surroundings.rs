@@ -24,6 +24,7 @@ use crate::config::ClusterKind;
 use crate::config::{Config, Endpoint, Node};
 use crate::machine::Fact;
 use crate::machine::background::{Pending, spawn};
+use crate::machine::block_devices::disks_below;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, meminfo};
 use crate::machine::mounts::{mount_of, mounts};
@@ -250,9 +251,11 @@ fn disks(root: &HostRoot, config: &Config) -> Vec<DiskFacts> {
             let is_denied = Some(meta.uid()) != owner && (file.is_written || meta.mode() & EVERYONE_READS == 0);
             is_denied.then_some((meta.uid(), file.path))
         });
+        let mount = mounts.as_ref().map_err(Clone::clone).and_then(|mounts| mount_of(&path, mounts));
         DiskFacts {
             key,
-            mount: mounts.as_ref().map_err(Clone::clone).and_then(|mounts| mount_of(&path, mounts)),
+            real_disks: mount.as_ref().map(disks_below).unwrap_or_default(),
+            mount,
             owner: owner.map(user_name),
             stranger: stranger.map(|(uid, file)| (file, user_name(uid))),
             path,

@@ -19,6 +19,8 @@ use nix::sys::stat::{major, makedev, minor};
 
 use crate::model::DeviceRequests;
 
+use super::mounts::Mount;
+
 pub(super) use watch::Watch;
 
 /// Fields of a block device's file `stat`. Linux 4.18 has added the discards, and 5.5 the flushes.
@@ -51,6 +53,13 @@ struct Counters {
     discards_and_flushes: u64,
     reads_in_flight: u64,
     writes_in_flight: u64,
+}
+
+/// The numbers of the disks below a mount; empty as for [`Stack::of`].
+pub(crate) fn disks_below(mount: &Mount) -> Vec<u64> {
+    let number = |(major, minor): (&str, &str)| Some(makedev(major.parse().ok()?, minor.parse().ok()?));
+    let stack = mount.device.split_once(':').and_then(number).and_then(Stack::of).unwrap_or_default();
+    stack.disks.iter().map(|it| it.requests.number).collect()
 }
 
 impl Stack {

@@ -31,7 +31,14 @@ pub fn plan() -> Plan {
 fn disk(key: &'static str, path: &str, device: &str) -> DiskFacts {
     let options = ["rw", "noatime"].map(str::to_owned).to_vec();
     let mount = Mount { point: path.into(), root: "/".into(), kind: "xfs".into(), options, device: device.into() };
-    DiskFacts { key, path: path.into(), mount: Ok(mount), owner: Some("kafka".into()), stranger: None }
+    DiskFacts {
+        key,
+        path: path.into(),
+        mount: Ok(mount),
+        real_disks: Vec::new(),
+        owner: Some("kafka".into()),
+        stranger: None,
+    }
 }
 
 type Name = (&'static str, String, Fact<Vec<IpAddr>>);
@@ -378,6 +385,19 @@ fn the_heaviest_comes_first_and_one_mount_is_told_once() {
     });
     let codes: Vec<&str> = findings.iter().map(|finding| finding.code).collect();
     assert_eq!(codes, ["clock-adrift", "no-noatime", "one-disk", "not-known"]);
+}
+
+#[test]
+fn two_volumes_on_one_disk_share_it() {
+    let codes = |disks: [u64; 2]| {
+        let findings = judged(|_, s| {
+            s.disks[0].real_disks = vec![1];
+            s.disks[1].real_disks = disks.to_vec();
+        });
+        Vec::from_iter(findings.iter().map(|finding| finding.code))
+    };
+    assert_eq!(codes([2, 1]), ["one-disk"]);
+    assert!(codes([2, 3]).is_empty());
 }
 
 #[test]
