@@ -4,8 +4,10 @@
 //! A request is `{"version":1,"verb":"status"}` (`version` is optional), `{"verb":"stop","now":false}`,
 //! `{"verb":"reboot"}`, `{"verb":"restart-zookeeper"}`, `{"verb":"restart-member"}`, `{"verb":"read"}`
 //! or `{"verb":"watchdog","switch":"node-on"}`. The answer contains
-//! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`. The supervisor does not rely on
-//! the file's mode alone: the kernel tells it the user and group of the client.
+//! `version` and either `status`, `"stopping":true`, `reboot`, `watchdog` or `error`.
+//!
+//! The file's mode decides who may read the status, because only the kernel knows all groups of a client: Linux 3.10
+//! does not tell them, and `/proc` may hide them. Every other request needs root or the supervisor's own user.
 //!
 //! Effects: the socket and its connections; the functions of the client block, up to a time limit.
 
@@ -15,14 +17,14 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, BufRead, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -52,6 +54,8 @@ const REBOOT_LIMIT: Duration =
     crate::supervisor::SAFETY_LIMIT.saturating_mul(2).saturating_add(Duration::from_secs(30));
 /// Connections at a time. One more receives an error message and is closed.
 const CONNECTION_LIMIT: usize = 16;
+/// Connections that wait while the loop does not accept; one more blocks its client. The kernel's default limit.
+const BACKLOG: u32 = 4096;
 
 /// A request to the supervisor's main loop, with the channel for the answer.
 #[derive(Debug)]
@@ -180,9 +184,12 @@ impl Control {
         }
         let bind = || {
             remove_file(&path)?;
-            let listener = UnixListener::bind(&path)?;
+            let socket = UnixSocket::new_stream()?;
+            socket.bind(&path)?;
+            // No client can connect before `listen`, whatever the umask and the directory have given the file.
+            lchown(&path, None, Some(nix::unistd::getegid().as_raw()))?;
             fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
-            Ok(listener)
+            socket.listen(BACKLOG)
         };
         let what = format!("create the control socket {}", path.display());
         bind().map(|listener| Control { listener, path }).map_err(|error| StartError::System { what, error })
@@ -223,8 +230,8 @@ impl Drop for Control {
 /// Handles one connection: one request, one answer. If a write fails, the client has disconnected, so the error is
 /// ignored.
 async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<ControlRequest>) {
-    let reply = match authorize(&stream) {
-        Err(error) => Err(error),
+    let reply = match stream.peer_cred().map(|peer| peer.uid()) {
+        Err(error) => Err(format!("cannot determine the user of the client: {error}; try again").into()),
         Ok(uid) => match timeout(TALK_LIMIT, read_request(&mut stream)).await {
             Ok(Ok(line)) => answer(&line, uid, requests).await,
             Ok(Err(error)) => Err(error.into()),
@@ -237,23 +244,6 @@ async fn handle_connection(mut stream: UnixStream, requests: &mpsc::Sender<Contr
         stream.shutdown().await
     })
     .await;
-}
-
-/// Allows root, the supervisor's own user and its own group. Returns the client's uid.
-fn authorize(stream: &UnixStream) -> Result<u32, Rejection> {
-    let peer =
-        stream.peer_cred().map_err(|error| format!("cannot determine the user of the client: {error}; try again"))?;
-    let (uid, gid) = (nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw());
-    if peer.uid() == 0 || peer.uid() == uid || peer.gid() == gid {
-        Ok(peer.uid())
-    } else {
-        let text = format!(
-            "uid {} (gid {}) is not allowed to connect: only root, uid {uid} and gid {gid} are; use sudo",
-            peer.uid(),
-            peer.gid()
-        );
-        Err(Rejection { code: Some(NOT_ALLOWED), text })
-    }
 }
 
 async fn read_request(stream: &mut UnixStream) -> Result<Vec<u8>, String> {
@@ -318,6 +308,7 @@ async fn answer(line: &[u8], uid: u32, requests: &mpsc::Sender<ControlRequest>) 
             Ok(Reply::Stopping(false))
         }
         "read" => {
+            may(uid, "make this node read the shared documents")?;
             send_to_loop(requests, TALK_LIMIT, ControlRequest::ReadDocuments).await?;
             Ok(Reply::Stopping(false))
         }
@@ -480,7 +471,12 @@ fn exchange(mut stream: std::os::unix::net::UnixStream, request: &Request, limit
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(STEP_LIMIT))?;
     let request = serde_json::to_string(request)?;
-    stream.write_all(format!("{request}\n").as_bytes())?;
+    // A supervisor may refuse and close before the request arrives. Its answer can still be read.
+    if let Err(error) = stream.write_all(format!("{request}\n").as_bytes())
+        && !matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset)
+    {
+        return Err(error);
+    }
     let mut line = Vec::new();
     io::BufReader::new(stream.take(ANSWER_LIMIT)).read_until(b'\n', &mut line).map_err(|error| match error.kind() {
         // "Resource temporarily unavailable" does not help an operator.
@@ -502,7 +498,8 @@ impl fmt::Display for ControlError {
                 write!(f, "kafka-node does not respond on {}: {error}", path.display())
             }
             ControlError::NotAllowed { path } => {
-                write!(f, "this user is not allowed to open {}: use sudo", path.display())
+                let help = "use sudo; to read the status, it is enough to be in the service's group";
+                write!(f, "this user is not allowed to open {}: {help}", path.display())
             }
             ControlError::NoAnswer { path, reason } => {
                 write!(f, "kafka-node sent no valid response on {}: {reason}", path.display())
@@ -578,6 +575,25 @@ mod tests {
         let Rejection { code, text: error } = may_stop(own + 1).expect_err("another user");
         assert_eq!([code, None].map(|code| RefusalKind::of(code, &error)), [RefusalKind::NotAllowed; 2]);
         assert!(error.contains(&format!("uid {} is not allowed to stop this node", own + 1)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn another_user_may_only_ask_for_the_status() {
+        let (requests, _) = mpsc::channel(1);
+        let other = nix::unistd::geteuid().as_raw() + 1;
+        for verb in ["status", "stop", "reboot", "restart-zookeeper", "restart-member", "rescue", "read", "watchdog"] {
+            let line = serde_json::to_vec(&Request::new(verb)).expect("a request");
+            let rejection = answer(&line, other, &requests).await.expect_err("there is no loop");
+            assert_eq!(rejection.code, (verb != "status").then_some(NOT_ALLOWED), "{verb}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_is_read_even_if_the_supervisor_has_closed_before_the_request() {
+        let (client, mut server) = std::os::unix::net::UnixStream::pair().expect("a connection");
+        let refusal = answer_line(Err("too many connections".into()));
+        server.write_all(refusal.as_bytes()).and_then(|()| server.shutdown(std::net::Shutdown::Both)).expect("written");
+        assert_eq!(exchange(client, &Request::new("status"), STEP_LIMIT).expect("an answer"), refusal.as_bytes());
     }
 
     #[test]
