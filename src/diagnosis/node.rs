@@ -358,6 +358,10 @@ pub(crate) fn other_brokers(config: &Config) -> Vec<(NodeName, Option<BrokerProt
 fn is_about_our_jvm(finding: &Finding, running: Option<&StatusReport>) -> bool {
     match (finding.wait(), running) {
         (Some(WaitReason::EarlierRun { pid }), Some(report)) => jvms(report).iter().any(|(_, ours)| ours == pid),
+        // Only root and the service's user can see which process has a socket.
+        (Some(WaitReason::PortHeld { .. }), Some(report)) if finding.port_holder.is_none() => {
+            jvms(report).iter().any(|(role, _)| finding.role == Some(*role))
+        }
         (_, Some(report)) => {
             finding.port_holder.is_some_and(|pid| u32::try_from(pid) == Ok(report.node.supervisor_pid))
         }

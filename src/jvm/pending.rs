@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::machine::node_release::open_jar;
-use crate::machine::processes::{command_line, may_be_truncated, running};
+use crate::machine::processes::{HIDDEN_PROCESSES, command_line, hides_jvm, may_be_truncated, running};
 use crate::model::Role;
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
@@ -73,6 +73,9 @@ pub fn compare(plan: &Plan) -> Result<Comparison, String> {
 /// only before a start, so they are what the JVM has read.
 fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     let properties = Path::new(spec.properties_path().unwrap_or_default());
+    if hides_jvm(Path::new("/proc"), properties) {
+        return Err(HIDDEN_PROCESSES.to_owned());
+    }
     let found = running(Path::new("/proc"), spec.main_class, properties);
     let Some(pid) = found.last() else { return Ok(None) };
     let cmdline =

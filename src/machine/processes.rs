@@ -7,13 +7,34 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
+
+use nix::unistd::geteuid;
 
 use super::process_counters::Stat;
 
 /// Maximum number of bytes to read of a command line in memory: the default limit of Linux.
 const ARGUMENTS_CAP: u64 = 2 * 1024 * 1024;
+
+/// What a command says in place of "not running" if [`hides_others`].
+pub const HIDDEN_PROCESSES: &str =
+    "this user cannot see the processes of other users, because /proc is mounted with hidepid; use sudo";
+
+/// Whether `proc` hides the processes of other users from this one. Process 1 always exists, and is root's.
+pub fn hides_others(proc: &Path) -> bool {
+    !geteuid().is_root() && proc.join("self").exists() && File::open(proc.join("1/stat")).is_err()
+}
+
+/// Whether [`running`] would miss a JVM with these `properties`. Its own user writes that file before its start.
+pub fn hides_jvm(proc: &Path, properties: &Path) -> bool {
+    let may_be_foreign = match fs::metadata(properties) {
+        Ok(file) => file.uid() != geteuid().as_raw(),
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    };
+    may_be_foreign && hides_others(proc)
+}
 
 /// The pids of all processes, in ascending order. `proc` is `/proc`, except in tests.
 pub fn pids(proc: &Path) -> Vec<i32> {

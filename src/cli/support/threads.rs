@@ -17,6 +17,7 @@ use nix::unistd::Pid;
 
 use crate::machine::background::block_on;
 use crate::machine::deadline::{Deadline, poll};
+use crate::machine::processes::{HIDDEN_PROCESSES, hides_others};
 
 const LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(50);
@@ -25,6 +26,9 @@ const MOST_BYTES: u64 = 8 * 1024 * 1024;
 /// The service names the `pid`, so root touches only a Java of its `user`. Blocks.
 pub(super) fn dump(pid: i32, user: u32) -> Result<String> {
     let process = PathBuf::from(format!("/proc/{pid}"));
+    if !process.join("comm").exists() && hides_others(Path::new("/proc")) {
+        return Err(Error::other(HIDDEN_PROCESSES));
+    }
     if fs::metadata(&process)?.uid() != user || fs::read_to_string(process.join("comm"))?.trim() != "java" {
         return Err(Error::other("the process is no Java of the service's user"));
     }

@@ -25,8 +25,9 @@ use crate::cluster::safety::snapshot::without_left;
 use crate::cluster::store::Store;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::{Deadline, poll};
-use crate::machine::processes::running;
+use crate::machine::processes::{HIDDEN_PROCESSES, hides_jvm, running};
 use crate::model::{BrokerId, PartitionId, Priority, Role, Shortage, systemd_span};
+use crate::report::{ask, status};
 
 use super::Exit;
 use super::common::{block_on, print, print_or_log, signalled};
@@ -245,13 +246,16 @@ impl Verifier<'_> {
         let node = self.config.this_node();
         for (role, code, class, file) in JVMS.into_iter().filter(|(role, ..)| node.roles.has(*role)) {
             let file = if node.is_combined() { JVMS[2].3 } else { file };
-            let found = match running(Path::new("/proc"), class, &directory.join(file)).as_slice() {
-                [pid] => Ok(*pid),
-                [] => Err(format!(
+            let jvm = if node.is_combined() { Role::Kafka } else { role };
+            let pids = jvm_pids(directory, jvm, class, file);
+            let found = match pids.as_deref() {
+                Err(reason) => Err(reason.clone()),
+                Ok([pid]) => Ok(*pid),
+                Ok([]) => Err(format!(
                     "found no JVM with the main class {class} and a properties file in {}; to see the reason: kafka-node why",
                     directory.display()
                 )),
-                pids => Err(format!(
+                Ok(pids) => Err(format!(
                     "several JVMs use the same properties file, pids {pids:?}; to see what started each: systemctl status PID"
                 )),
             };
@@ -420,6 +424,16 @@ fn limit(text: &str) -> Result<Duration, &'static str> {
     let limit = systemd_span(text).filter(|limit| *limit < Duration::MAX);
     let limit = limit.ok_or("expected a number and ms, s or m, e.g. 60s")?;
     if limit.is_zero() { Err("expected more than 0") } else { Ok(limit) }
+}
+
+/// The JVMs that run `class` with this `file` of `runtime_dir`. A user who cannot see them asks the supervisor.
+fn jvm_pids(runtime_dir: &Path, role: Role, class: &str, file: &str) -> Result<Vec<i32>, String> {
+    let (proc, properties) = (Path::new("/proc"), runtime_dir.join(file));
+    if !hides_jvm(proc, &properties) {
+        return Ok(running(proc, class, &properties));
+    }
+    let report = ask::status(runtime_dir).map_err(|error| format!("{error}; {HIDDEN_PROCESSES}"))?;
+    Ok(status::jvms(&report).into_iter().filter(|(its, _)| *its == role).map(|(_, pid)| pid).collect())
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use crate::config::{full_then_short, local_addresses};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::metadata_log;
 use crate::machine::proc::NODE_TAG;
-use crate::machine::processes::boot_time;
+use crate::machine::processes::{HIDDEN_PROCESSES, boot_time, hides_others};
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::takeover::running::{ReadError, jvms, with_role};
@@ -58,6 +58,11 @@ pub(super) fn find(
         ReadError::Denied(_) => vec![format!("{error}; run import as root")],
         ReadError::Unsupported(text) => vec![text],
     })?;
+    // Without the running JVMs, the import would take files that they may not use.
+    let is_named = server.is_some() || zookeeper.is_some() || !units.is_empty();
+    if running.is_empty() && !is_named && hides_others(&root.join("proc")) {
+        return Err(vec![HIDDEN_PROCESSES.to_owned()]);
+    }
     running.retain(|jvm| pids.is_empty() || pids.contains(&jvm.pid));
     if let Some(Jvm { role, pid, .. }) = running.iter().find(|jvm| jvm.environment.contains_key(NODE_TAG)) {
         return Err(vec![format!("nothing to import: kafka-node already runs {role} here (pid {pid})")]);
