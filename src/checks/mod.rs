@@ -13,6 +13,7 @@ mod facts;
 pub(crate) mod firewall;
 mod guard;
 mod identity;
+pub(crate) mod installation;
 mod machine;
 mod native;
 mod network;

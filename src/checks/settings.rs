@@ -86,6 +86,19 @@ pub fn refused_setting(plan: &Plan, role: Role, sentence: &str, changed: &[&str]
     }
 }
 
+/// As [`refused_setting`] if `sentence` says that a class is missing. Without a property that names the class or has
+/// changed, the release lacks a jar.
+pub(crate) fn unloadable_class(plan: &Plan, role: Role, sentence: &str, changed: &[&str]) -> Finding {
+    let class = sentence.rsplit(' ').next().unwrap_or_default();
+    let is_suspect = |it: &Property| it.value.contains(class) || changed.contains(&it.key.as_str());
+    if operator_properties(plan, role).iter().any(is_suspect) {
+        return refused_setting(plan, role, sentence, changed);
+    }
+    let text = format!("{} cannot load a class that it needs: {sentence}", release(plan, role));
+    let remedy = "compare the jars in [kafka] home or [zookeeper] home with those of the release; a plugin needs all its jars in class_path";
+    of(role, Finding::new(Refuse, "setting-refused", text, remedy))
+}
+
 /// The finding if the release could not judge the properties of `role`.
 pub fn unjudged(plan: &Plan, role: Role, reason: &str) -> Finding {
     let text = format!("{} could not check the properties of {role}: {reason}", release(plan, role));

@@ -20,7 +20,7 @@ use crate::cluster::store::topic::Topic;
 use crate::config::Config;
 use crate::diagnosis;
 use crate::machine::processes::set_own_name;
-use crate::machine::{disk_trial, disks};
+use crate::machine::{disk_trial, disks, jars};
 use crate::recover::min_insync;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
@@ -55,6 +55,16 @@ pub(super) fn child() -> Exit {
 pub(super) fn probe_disks() -> Exit {
     disks::serve();
     Exit::Yes
+}
+
+pub(super) fn open_jars() -> Exit {
+    match jars::serve() {
+        Ok(reply) => {
+            print(&reply);
+            Exit::Yes
+        }
+        Err(error) => fail(Exit::No, &error.to_string()),
+    }
 }
 
 pub(super) fn write_back() -> Exit {

@@ -440,6 +440,9 @@ Exit codes:
     /// Write to the directories on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     ProbeDisks,
+    /// Open the jars on stdin as the service's user; only kafka-node itself runs this command
+    #[command(hide = true)]
+    OpenJars,
     /// Sync the records in the directories on stdin; only kafka-node itself runs this command
     #[command(hide = true)]
     WriteBack,
@@ -574,6 +577,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
             with_running(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
         }
         Command::Child => child::child(),
+        Command::OpenJars => child::open_jars(),
         Command::ProbeDisks => child::probe_disks(),
         Command::WriteBack => child::write_back(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),

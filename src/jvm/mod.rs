@@ -14,6 +14,7 @@ pub(crate) mod former;
 pub(crate) mod home_paths;
 pub mod hsperf;
 pub(crate) mod inputs;
+pub(crate) mod installation;
 mod inter_broker;
 pub(crate) mod orphan_leaders;
 pub(crate) mod pending;

@@ -23,6 +23,8 @@ use crate::model::Role;
 use crate::plan::{Plan, ServiceSpec, properties};
 use crate::security::providers::provided;
 
+use super::installation::java_complaint;
+
 /// The class whose main method prints the documentation of all broker properties, in every release.
 const DOCUMENTATION: &str = "kafka.server.KafkaConfig";
 /// Options for a JVM that exits within seconds, and leaves no file in `/tmp/hsperfdata_*`.
@@ -45,6 +47,8 @@ const UNLOADABLE: [&str; 4] = [
     "UnsupportedClassVersionError: ",
     "IncompatibleClassChangeError: ",
 ];
+/// The launcher of Java 8 says no more than this if the main class is missing.
+const NO_MAIN_CLASS: &str = "Could not find or load main class";
 /// In the stack trace if a config provider has failed. The service may have files and rights that this process lacks.
 const PROVIDER: &str = "ConfigTransformer";
 /// Kafka before 4.0 logs nothing without a configuration of log4j 1.
@@ -57,6 +61,8 @@ pub enum Verdict {
     Accepted,
     /// With the release's own sentence.
     Refused(String),
+    /// Java lacks a part of itself, and says this.
+    JavaIncomplete(String),
     /// Java did not exit in time, or for another reason.
     Unknown(String),
 }
@@ -68,6 +74,9 @@ impl Verdict {
         if ACCEPTED.iter().any(|line| text.contains(line)) {
             return Verdict::Accepted;
         }
+        if let Some(complaint) = java_complaint(text.lines()) {
+            return Verdict::JavaIncomplete(complaint);
+        }
         // ZooKeeper's first error names only the file.
         let lines = || text.lines().filter(|line| !line.ends_with(PIPE));
         let error = lines().find_map(|line| REFUSED.iter().find_map(|kind| Some(line.split_once(kind)?.1)));
@@ -75,8 +84,16 @@ impl Verdict {
         match error.or_else(unloadable).map(|it| it.trim_start_matches("requirement failed: ").to_owned()) {
             Some(sentence) if text.contains(PROVIDER) => Verdict::Unknown(sentence),
             Some(sentence) => Verdict::Refused(sentence),
+            None if text.contains(NO_MAIN_CLASS) => Verdict::Refused(NO_MAIN_CLASS.to_owned()),
             None => Verdict::Unknown(output.summary()),
         }
+    }
+
+    /// Java's sentence, if it has not found a class.
+    pub(crate) fn missing_class(&self) -> Option<&str> {
+        let Verdict::Refused(sentence) = self else { return None };
+        let errors = ["NoClassDefFoundError: ", "ClassNotFoundException: ", NO_MAIN_CLASS];
+        errors.iter().any(|error| sentence.starts_with(error)).then_some(sentence)
     }
 }
 
@@ -93,6 +110,7 @@ pub fn rehearse(plan: &Plan, service: &ServiceSpec, more: &str, class_list: Opti
     match output.map_or_else(Verdict::Unknown, |output| Verdict::read(&output)) {
         Verdict::Accepted => Verdict::Accepted,
         Verdict::Refused(sentence) => Verdict::Refused(hidden(sentence)),
+        Verdict::JavaIncomplete(complaint) => Verdict::JavaIncomplete(hidden(complaint)),
         Verdict::Unknown(reason) => Verdict::Unknown(hidden(reason)),
     }
 }

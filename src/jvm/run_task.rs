@@ -310,7 +310,7 @@ impl RunTask {
     /// What is known about the exit besides its status: evidence from the output, and from the kernel if it is
     /// available quickly enough.
     async fn evidence(&self, baseline: Option<Baseline>, status: ExitStatus) -> Evidence {
-        let evidence = self.watches.evidence();
+        let evidence = super::installation::explain(self.watches.evidence(), &self.spec).await;
         let Some(baseline) = baseline else { return evidence };
         let from_kernel = timeout(KERNEL_LIMIT, spawn_blocking(move || baseline.compare(status)));
         let Ok(Ok((oom_killed, report))) = from_kernel.await else { return evidence };

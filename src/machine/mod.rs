@@ -18,6 +18,7 @@ pub(crate) mod disk_trial;
 pub(crate) mod disks;
 pub mod host;
 pub(crate) mod installed;
+pub(crate) mod jars;
 pub mod java;
 pub mod jvm_options;
 pub(crate) mod last_start;

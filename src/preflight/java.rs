@@ -10,14 +10,19 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeSet;
+use std::panic::resume_unwind;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::checks::installation::{incomplete_java, jar_findings, jar_problems};
 use crate::checks::settings::{self, operator_properties};
-use crate::checks::{Finding, Weight, missing_classes, option_findings};
+use crate::checks::{self, Finding, Weight, missing_classes};
 use crate::jvm::former::was_ready;
+use crate::jvm::installation::{java_cause, java_complaint, missing_file, without_jars};
 use crate::jvm::rehearsal::{Verdict, property_names, rehearse};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
+use crate::machine::jars::{self, BadJar};
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options, check_jvm_options_in, stored_warnings};
 use crate::machine::scratch::Scratch;
 use crate::model::Role;
@@ -48,7 +53,6 @@ impl Case<'_> {
             }
             let (plan, limit) = (self.plan.clone(), self.java_limit());
             let asked = spawn(move || remembered_verdict(&plan, &plan.services[index], "", limit));
-            let late = || Verdict::Unknown("Java did not exit in time".to_owned());
             asked.wait(Deadline::after(limit + QUERY_LIMIT)).unwrap_or_else(late)
         })
     }
@@ -103,6 +107,16 @@ fn options_without_cache(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
+/// A Java that lacks a part fails with any options.
+fn option_findings(result: Result<Vec<(Role, String)>, JvmOptionsError>) -> Vec<Finding> {
+    if let Err(JvmOptionsError { program, message, .. }) = &result
+        && let Some(complaint) = java_complaint(message.split(" / "))
+    {
+        return vec![incomplete_java(Weight::Refuse, program, &java_cause(program, &complaint))];
+    }
+    checks::option_findings(result)
+}
+
 fn remembered_warnings(plan: &Plan, scratch: &Scratch) -> Result<Vec<(Role, String)>, JvmOptionsError> {
     let mut found = Vec::new();
     for service in &plan.services {
@@ -127,32 +141,102 @@ pub(super) fn properties(case: &Case<'_>) -> Vec<Finding> {
         let is_edited = || !case.runs(role) || !case.differences(role).all(is_tuning);
         case.asks_about_everything() || is_edited() || (may_restart && case.files(role) == Files::Replaced)
     };
-    let due: Vec<(usize, Role)> = case.roles().enumerate().filter(|(_, role)| is_due(*role)).collect();
-    // The JVMs judge at the same time. Without a thread, the loop below asks.
-    std::thread::scope(|scope| {
-        for &(index, _) in due.iter().skip(1) {
-            let _ = std::thread::Builder::new().spawn_scoped(scope, move || case.verdict(index));
+    let findings = &|index: usize, role: Role| {
+        let is_due = is_due(role);
+        if !is_due && !may_restart {
+            return Vec::new();
         }
-        due.iter().filter_map(|&(index, role)| finding_of(case, role, case.verdict(index))).collect()
+        let flaws = Flaws::find(case, index);
+        if is_due || flaws.outdate_verdicts() { findings_of(case, index, &flaws) } else { Vec::new() }
+    };
+    // The JVMs judge at the same time.
+    std::thread::scope(|scope| {
+        let start = |(index, role)| {
+            (index, role, std::thread::Builder::new().spawn_scoped(scope, move || findings(index, role)))
+        };
+        let started: Vec<_> = case.roles().enumerate().map(start).collect();
+        let found = started.into_iter().flat_map(|(index, role, thread)| match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => findings(index, role),
+        });
+        found.collect()
     })
 }
 
-fn finding_of(case: &Case<'_>, role: Role, verdict: &Verdict) -> Option<Finding> {
-    match verdict {
-        Verdict::Accepted => None,
+/// What is wrong with the files of a service's programs. Only Java can say whether that matters.
+#[derive(Default)]
+struct Flaws {
+    jars: Vec<BadJar>,
+    missing_of_java: Option<PathBuf>,
+}
+
+impl Flaws {
+    fn find(case: &Case<'_>, index: usize) -> Flaws {
+        let (service, state_dir) = (case.plan.services[index].clone(), case.plan.config.paths.state_dir.clone());
+        let look = spawn(move || Flaws {
+            jars: jars::bad_jars_of_owner(&state_dir, &jars::entries(&service), QUERY_LIMIT * 2),
+            missing_of_java: missing_file(&service.program),
+        });
+        look.wait(Deadline::after(QUERY_LIMIT * 3)).unwrap_or_default()
+    }
+
+    /// Whether a running JVM and the earlier answers prove nothing: no input that they depend on shows these flaws.
+    fn outdate_verdicts(&self) -> bool {
+        self.missing_of_java.is_some() || self.jars.iter().any(BadJar::depends_on_user)
+    }
+}
+
+fn findings_of(case: &Case<'_>, index: usize, flaws: &Flaws) -> Vec<Finding> {
+    let service = &case.plan.services[index];
+    let role = service.role();
+    if !case.reads_like_the_service()
+        && flaws.jars.iter().any(BadJar::depends_on_user)
+        && let Some((_, jar)) = jar_problems(&flaws.jars).first()
+    {
+        return vec![settings::unjudged(case.plan, role, &format!("this user cannot open {jar}; use sudo"))];
+    }
+    let verdict =
+        if flaws.outdate_verdicts() { fresh_verdict(case, service, flaws) } else { case.verdict(index).clone() };
+    let failure = verdict.missing_class();
+    let mut found = jar_findings(&flaws.jars, failure);
+    match &verdict {
+        Verdict::Accepted => {
+            let lacks = |file: &PathBuf| format!("{} is missing", file.display());
+            let missing = flaws.missing_of_java.iter().map(lacks);
+            found.extend(missing.map(|cause| incomplete_java(Weight::Warn, &service.program, &cause)));
+        }
+        Verdict::Refused(_) if failure.is_some() && !flaws.jars.is_empty() => {}
         Verdict::Refused(sentence) => {
             let changed: Vec<&str> = case.differences(role).map(|it| it.what.as_str()).collect();
-            Some(settings::refused_setting(case.plan, role, sentence, &changed))
+            found.push(match failure {
+                Some(_) => settings::unloadable_class(case.plan, role, sentence, &changed),
+                None => settings::refused_setting(case.plan, role, sentence, &changed),
+            });
         }
-        Verdict::Unknown(reason) => Some(settings::unjudged(case.plan, role, reason)),
+        Verdict::JavaIncomplete(complaint) => {
+            found.push(incomplete_java(Weight::Refuse, &service.program, &java_cause(&service.program, complaint)));
+        }
+        Verdict::Unknown(reason) => found.push(settings::unjudged(case.plan, role, reason)),
     }
+    found
+}
+
+/// Root's Java could open every jar, so it gets only those that the service's user can.
+fn fresh_verdict(case: &Case<'_>, service: &ServiceSpec, flaws: &Flaws) -> Verdict {
+    let (plan, service, closed, limit) = (case.plan.clone(), service.clone(), flaws.jars.clone(), case.java_limit());
+    let asked = spawn(move || rehearse(&plan, &without_jars(&service, &closed), "", None, limit));
+    asked.wait(Deadline::after(limit + QUERY_LIMIT)).unwrap_or_else(late)
+}
+
+fn late() -> Verdict {
+    Verdict::Unknown("Java did not exit in time".to_owned())
 }
 
 /// The verdict on the properties of `service`, with `more` lines after them. Blocks.
 pub(super) fn remembered_verdict(plan: &Plan, service: &ServiceSpec, more: &str, limit: Duration) -> Verdict {
     let ask = || match rehearse(plan, service, more, None, limit) {
         Verdict::Accepted => Ok(Vec::new()),
-        other @ (Verdict::Refused(_) | Verdict::Unknown(_)) => Err(other),
+        other @ (Verdict::Refused(_) | Verdict::JavaIncomplete(_) | Verdict::Unknown(_)) => Err(other),
     };
     recall_or(plan, service, Question::Properties { more }, ask).err().unwrap_or(Verdict::Accepted)
 }

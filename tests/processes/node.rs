@@ -14,6 +14,9 @@ use tempfile::TempDir;
 /// A generous limit, because the machine is shared. A passing test never waits this long.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// A zip file without files.
+pub const EMPTY_JAR: &[u8] = b"PK\x05\x06\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+
 /// A node with its own directory and its own address.
 pub struct Node {
     dir: TempDir,
@@ -33,7 +36,7 @@ impl Node {
             fs::create_dir_all(root.join(below)).expect("made");
         }
         for jar in ["kafka_2.13-2.6.0.jar", "zookeeper-3.5.8.jar"] {
-            File::create(root.join("kafka/libs").join(jar)).expect("made");
+            fs::write(root.join("kafka/libs").join(jar), EMPTY_JAR).expect("made");
         }
         symlink(fake_jvm(), root.join("java/bin/java")).expect("linked");
         fs::write(root.join("run/script-zookeeper"), script).expect("written");

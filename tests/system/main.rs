@@ -13,6 +13,7 @@ mod download;
 mod environment;
 mod firewall;
 mod init;
+mod installation;
 mod java;
 mod journald;
 mod monitoring;

@@ -1,13 +1,11 @@
-//! `kafka-node check` reports what its parts find about plugins, logins and passwords.
+//! `kafka-node check` reports what its parts find about jars, plugins, logins and passwords.
 
 use std::fs;
 
 use serde_json::Value;
 
-use crate::node::Node;
+use crate::node::{Node, until};
 
-/// A zip file without files.
-const EMPTY_JAR: &[u8] = b"PK\x05\x06\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
 const BROKER: &str = r#"
 [[node]]
 name = "n104"
@@ -25,9 +23,6 @@ jvm_options = ["-Djava.io.tmpdir=/nowhere", "-Djava.security.auth.login.config=/
 #[test]
 fn check_reports_plugins_libraries_logins_and_passwords() {
     let node = Node::new(104, "");
-    for jar in fs::read_dir(node.path("kafka/libs")).expect("the jars").flatten() {
-        fs::write(jar.path(), EMPTY_JAR).expect("written");
-    }
     fs::create_dir(node.path("conf.d")).and_then(|()| fs::write(node.path("conf.d/a.toml"), BROKER)).expect("written");
     let (out, errors, _) = node.cli(&["check", "--json"]);
     let report: Value = serde_json::from_str(&out).expect(&errors);
@@ -39,5 +34,21 @@ fn check_reports_plugins_libraries_logins_and_passwords() {
     ] {
         let found = report["findings"].as_array().expect("a list").iter().find(|finding| finding["code"] == code);
         assert_eq!(found.and_then(|finding| finding["weight"].as_str()), Some(weight), "{code}: {out}");
+    }
+}
+
+#[test]
+fn a_damaged_jar_is_named_by_check_and_after_the_exit_that_it_causes() {
+    let mut node = Node::new(159, "say-stderr Error: Could not find or load main class a.B\nexit 1 0");
+    let jar = node.path("kafka/libs/zookeeper-3.5.8.jar");
+    fs::write(&jar, "PK").expect("written");
+    let words = format!("a jar is damaged: {}: it is truncated at 2 bytes", jar.display());
+    let checked = node.cli(&["check"]).0;
+    assert!(checked.contains(&format!("warning: jar-damaged: {words}")), "{checked}");
+    node.run();
+    let status = node.status_with("an exit", |status| status["services"]["zookeeper"]["last_exit"].is_object());
+    assert_eq!(status["services"]["zookeeper"]["last_exit"]["cause"], "jar-damaged", "{status}");
+    for text in [&|| node.cli(&["status"]).0, &|| node.cli(&["why"]).0, &|| node.log()] as [&dyn Fn() -> String; 3] {
+        until("the jar", || text().contains(&words).then_some(()), text);
     }
 }
