@@ -34,8 +34,15 @@ use super::common::{fail, print_error, print_remark, shortened};
 use super::{Exit, SourceArgs, load};
 
 /// The refusals of a start that can end without an edit of the configuration.
-const OF_MACHINE: [&str; 6] =
-    ["java", "kafka-home", "memory-unknown", "jvm-refuses", "secret-unreadable", "protection-unknown"];
+const OF_MACHINE: [&str; 7] = [
+    "java",
+    "java-incomplete",
+    "kafka-home",
+    "memory-unknown",
+    "jvm-refuses",
+    "secret-unreadable",
+    "protection-unknown",
+];
 /// The unit restarts after a second, which suits a crash. A cause that lasts for days must not flood the journal.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use crate::checks::{Finding, Weight};
 use crate::jvm::inputs::Inputs;
+use crate::jvm::installation::missing_file;
 use crate::jvm::renewal::renewed;
 use crate::logs::lock;
 use crate::machine::background::{Pending, Worker};
@@ -130,7 +131,10 @@ fn warning_about(jvm: &Jvm, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Sh
 
 /// Why a start with the files of `plan` would fail. The files with which the JVM has started count as good.
 fn refusal(jvm: &Jvm, plan: &Plan, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Finding> {
-    let files = Inputs::read(plan, plan.service(jvm.role)?).visible_identity();
+    let service = plan.service(jvm.role)?;
+    let mut files = Inputs::read(plan, service).visible_identity();
+    // Parts of Java, such as the time zones, come from other packages.
+    files.extend(missing_file(&service.program).iter().flat_map(|file| file.as_os_str().as_encoded_bytes()));
     let is_current =
         |last: &Verdict| last.files == files && !last.refusal.as_ref().is_some_and(|(_, lasts)| lasts.is_over());
     let refusal = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::Value;
 
-use crate::node::{Node, is_running, kill, until};
+use crate::node::{EMPTY_JAR, Node, is_running, kill, until};
 
 fn is_ready(status: &Value) -> bool {
     status["node"]["ready"] == true
@@ -26,7 +26,7 @@ fn point(node: &Node, link: &str, target: &str) {
 fn install_kafka(node: &Node, name: &str, zookeeper: &str) {
     fs::create_dir_all(node.path(name).join("libs")).expect("made");
     for jar in ["kafka_2.13-2.6.0.jar".to_owned(), format!("zookeeper-{zookeeper}.jar")] {
-        File::create(node.path(name).join("libs").join(jar)).expect("made");
+        fs::write(node.path(name).join("libs").join(jar), EMPTY_JAR).expect("made");
     }
     point(node, "current", name);
 }
