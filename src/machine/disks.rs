@@ -236,10 +236,11 @@ impl Disks {
             Step::Ended(time) => {
                 let took = directory.requested.map_or(Duration::ZERO, |at| at.elapsed());
                 let pause = (took * REST_FACTOR).min(LONGEST_REST);
+                let stack = directory.device.and_then(machine.stack);
+                let watch = stack.clone().map(Watch::after_write).unwrap_or_default();
                 // A shorter rest is over before the next probe.
-                let stack = if pause >= DISK_AGAIN { directory.device.and_then(machine.stack) } else { None };
-                let rest = stack.map(|stack| {
-                    let mut watch = Watch::default();
+                let rest = stack.filter(|_| pause >= DISK_AGAIN).map(|stack| {
+                    let mut watch = Watch::after_write(stack.clone());
                     watch.look(stack, now());
                     (Deadline::after(pause), watch)
                 });
@@ -249,7 +250,7 @@ impl Disks {
                 }
                 history.times.push(time);
                 history.last_end = Some(Instant::now());
-                *directory = Directory { device: directory.device, rest, history, ..Directory::default() };
+                *directory = Directory { device: directory.device, watch, rest, history, ..Directory::default() };
                 drop(state); // or the probe would wake up only to wait for the lock
                 self.0.1.notify_all();
             }

@@ -109,7 +109,11 @@ impl Sysfs {
 
     /// The verdict on `top` after 6 s.
     fn watch(&mut self, top: &str, work: &[(&str, Does)]) -> Verdict {
-        let (mut watch, began) = (Watch::default(), Moment::ZERO);
+        self.watch_with(Watch::default(), top, work)
+    }
+
+    fn watch_with(&mut self, mut watch: Watch, top: &str, work: &[(&str, Does)]) -> Verdict {
+        let began = Moment::ZERO;
         let verdicts = Vec::from_iter((0..=6).map(|second| {
             work.iter().for_each(|(name, does)| self.second(name, *does));
             watch.look(self.stack(top).unwrap(), began + Duration::from_secs(second))
@@ -178,6 +182,17 @@ fn a_working_disk_does_not_hide_the_stall_of_another() {
     assert_eq!(spread.quiet("lv", &[("lv", Queues), ("sda", Queues)]), 0, "an idle disk");
     assert_eq!(spread.quiet("lv", &[("lv", Queues), ("sda", Queues), ("sdb", Discards)]), 0, "fstrim");
     assert_eq!(spread.quiet("lv", &[("lv", Queues), ("sda", Queues), ("sdb", Hangs)]), 6);
+}
+
+#[test]
+fn a_leaked_request_of_an_idle_disk_is_no_stall() {
+    let quiet = |is_leaked: bool| {
+        let mut sys = Sysfs::new(&[("sda", &[]), ("sdb", &[]), ("lv", &["sda", "sdb"])]);
+        sys.second("sdb", if is_leaked { Hangs } else { Writes });
+        let watch = Watch::after_write(sys.stack("lv").unwrap());
+        sys.watch_with(watch, "lv", &[("lv", Queues), ("sda", Queues), ("sdb", Hangs)]).quiet.as_secs()
+    };
+    assert_eq!([quiet(true), quiet(false)], [0, 6]);
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub(in crate::machine) struct Watch {
     progressed: Option<Moment>,
     /// By its number, since when a disk has had requests in flight and has completed none.
     waiting: BTreeMap<u64, Moment>,
+    /// The devices when a synced write last ended.
+    settled: Stack,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,10 +35,20 @@ pub(in crate::machine) struct Verdict {
 }
 
 impl Watch {
+    /// A synced write has just ended with these counters. Kernels have leaked requests in flight, so on an idle disk the
+    /// same number again proves nothing.
+    pub(in crate::machine) fn after_write(settled: Stack) -> Watch {
+        Watch { settled, ..Watch::default() }
+    }
+
     pub(in crate::machine) fn look(&mut self, stack: Stack, now: Moment) -> Verdict {
         let has_progressed = self.last.as_ref().is_some_and(|before| stack.has_progressed(before));
         let progressed = if has_progressed { now } else { self.progressed.unwrap_or(now) };
-        let waiting = stack.disks.iter().filter(|it| it.has_requests()).map(|disk| {
+        let has_new_requests = |disk: &&Counters| {
+            let settled = self.settled.disk(disk.requests.number);
+            disk.has_requests() && settled.is_none_or(|settled| settled.in_flight() != disk.in_flight())
+        };
+        let waiting = stack.disks.iter().filter(has_new_requests).map(|disk| {
             let number = disk.requests.number;
             let before = self.last.as_ref().and_then(|it| it.disk(number));
             let has_completed = before.is_none_or(|before| disk.completed() != before.completed());
@@ -46,7 +58,7 @@ impl Watch {
         let longest_wait = waiting.values().map(|since| now.since(*since)).max().unwrap_or_default();
         let is_busy = has_progressed && longest_wait < LONGEST_REQUEST;
         let hangs = !is_busy && stack.has_requests();
-        *self = Watch { last: Some(stack), progressed: Some(progressed), waiting };
+        (self.last, self.progressed, self.waiting) = (Some(stack), Some(progressed), waiting);
         Verdict { quiet: now.since(progressed).max(longest_wait), is_busy, hangs }
     }
 }
@@ -109,6 +121,10 @@ impl Counters {
 
     fn has_requests(&self) -> bool {
         self.reads_in_flight > 0 || self.writes_in_flight > 0
+    }
+
+    fn in_flight(&self) -> [u64; 2] {
+        [self.reads_in_flight, self.writes_in_flight]
     }
 
     fn completed(&self) -> [u64; 3] {
