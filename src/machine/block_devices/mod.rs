@@ -100,6 +100,10 @@ impl Stack {
             stack.is_suspended |= text(&directory.join("dm/suspended")) == "1";
             let lower = lower_devices(&directory);
             if lower.is_empty() {
+                // A tuning script has switched the counters off, so they stand still on a disk that works.
+                if text(&directory.join("queue/iostats")) == "0" {
+                    return None;
+                }
                 stack.disks.push(counters);
             } else if counters.requests.number == device && counters.requests.writes > 0 {
                 stack.volume = Some(counters);

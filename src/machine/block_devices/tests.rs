@@ -248,6 +248,9 @@ fn devices_without_counters_prove_nothing() {
     assert!(Stack::read(sys.root.path(), makedev(0, 42)).is_none(), "NFS");
     assert!(Stack::read(&sys.root.path().join("missing"), sys.devices["lv"].0).is_none(), "no sysfs");
     assert_eq!([sys.quiet("lv", &[("lv", Writes)]), sys.quiet("lv", &[("lv", Submits)])], [0, 6]);
+    let tuned = mirror();
+    tuned.set("sdb", "queue/iostats", "0");
+    assert!(tuned.stack("md0").is_none(), "its counters were switched off");
 }
 
 #[test]
