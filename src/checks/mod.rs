@@ -62,7 +62,7 @@ pub(crate) use services::option_findings;
 pub(crate) use start::programs_gone;
 pub use start::{spec_for_start, unread_secret};
 pub(crate) use strays::stray_partitions;
-pub(crate) use unit::{service_group, service_user, untrusted_environment};
+pub(crate) use unit::{service_group, service_groups, service_user, untrusted_environment};
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
     MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, brokers_have_more, empty_member, is_safe_change,

@@ -220,6 +220,13 @@ pub(crate) fn service_group(unit: &[(String, Fact<String>)]) -> Option<String> {
     name_in(unit, "Group")
 }
 
+/// All groups that the unit gives to the service.
+pub(crate) fn service_groups(unit: &[(String, Fact<String>)]) -> Vec<String> {
+    let settings = UnitSettings::read(unit).map(|it| it.0).unwrap_or_default();
+    let lists = settings.iter().filter(|setting| setting.key == "SupplementaryGroups");
+    lists.flat_map(|list| list.value.split_whitespace().map(str::to_owned)).chain(service_group(unit)).collect()
+}
+
 fn name_in(unit: &[(String, Fact<String>)], key: &str) -> Option<String> {
     UnitSettings::read(unit)?.last(&[key]).map(|setting| setting.value.clone()).filter(|name| !name.is_empty())
 }

@@ -3,11 +3,11 @@
 //!
 //! Effects: reads the unit and the user database; through `machine::own_directories`, creates directories.
 
-use nix::unistd::{Group, Uid, User};
+use nix::unistd::{Uid, User};
 
 use crate::checks::{service_group, service_user, surroundings};
 use crate::config::Source;
-use crate::machine::host::{HostRoot, as_root};
+use crate::machine::host::{HostRoot, as_root, gid_of};
 use crate::machine::own_directories;
 use crate::model::Priority;
 
@@ -44,6 +44,5 @@ fn owner() -> Result<(u32, u32), String> {
     let user = user.ok().flatten().ok_or_else(|| format!("the user {name}"))?;
     // The primary group of a user from LDAP often has all employees.
     let Some(name) = service_group(&unit) else { return Ok((user.uid.as_raw(), user.gid.as_raw())) };
-    let gid = name.parse().ok().or_else(|| Some(Group::from_name(&name).ok()??.gid.as_raw()));
-    Ok((user.uid.as_raw(), gid.ok_or_else(|| format!("the group {name}"))?))
+    Ok((user.uid.as_raw(), gid_of(&name).ok_or_else(|| format!("the group {name}"))?.as_raw()))
 }

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use nix::unistd::{Gid, Uid, User, geteuid, initgroups, setgid, setuid};
+use nix::unistd::{Gid, Group, Uid, User, geteuid, getgrouplist, setgid, setgroups, setuid};
 use thiserror::Error;
 
 use crate::config::{Config, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
@@ -377,15 +377,27 @@ fn is_release(version: &str) -> bool {
 /// If this process runs as root, continues as the owner of `directory`, so that the owner can change what this process
 /// creates there.
 pub fn become_owner_of(directory: &Path) -> io::Result<()> {
+    become_owner_with(directory, &[])
+}
+
+/// As [`become_owner_of`], with the `more_groups` that a unit gives to its service, by name or number.
+pub(crate) fn become_owner_with(directory: &Path, more_groups: &[String]) -> io::Result<()> {
     let (true, Ok(meta)) = (geteuid().is_root(), fs::metadata(directory)) else { return Ok(()) };
     let (owner, group) = (Uid::from_raw(meta.uid()), Gid::from_raw(meta.gid()));
     if owner.is_root() {
         return Ok(());
     }
-    let name = User::from_uid(owner)?.map(|user| user.name).unwrap_or_default();
-    initgroups(&CString::new(name)?, group)?;
+    let (name, primary) = User::from_uid(owner)?.map_or((String::new(), group), |user| (user.name, user.gid));
+    let mut groups = getgrouplist(&CString::new(name)?, primary)?;
+    groups.extend(more_groups.iter().filter_map(|name| gid_of(name)));
+    setgroups(&groups)?;
     setgid(group)?;
     Ok(setuid(owner)?)
+}
+
+/// The group with this name or number.
+pub(crate) fn gid_of(name: &str) -> Option<Gid> {
+    name.parse().ok().map(Gid::from_raw).or_else(|| Some(Group::from_name(name).ok()??.gid))
 }
 
 /// Runs `work` with the rights that the owner of `directory` has on files, if this process runs as root. Those of the

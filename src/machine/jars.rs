@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::ServiceSpec;
 
-use super::host::{as_root, become_owner_of};
+use super::host::{as_root, become_owner_with};
 use super::programs::run;
 
 /// The hidden command that runs [`serve`].
@@ -98,13 +98,18 @@ pub(crate) fn bad_jars(entries: &[PathBuf]) -> Vec<BadJar> {
     found
 }
 
-/// As [`bad_jars`], but root gets the result for the owner of `state_dir`. That needs a process, because fapolicyd
-/// ignores the ids of a thread. Blocks for up to `limit`, or as long as a disk does.
-pub(crate) fn bad_jars_of_owner(state_dir: &Path, entries: &[PathBuf], limit: Duration) -> Vec<BadJar> {
+/// As [`bad_jars`], but root gets the result for the owner of `state_dir`, with the `groups` of the unit. That needs a
+/// process, because fapolicyd ignores the ids of a thread. Blocks for up to `limit`, or as long as a disk does.
+pub(crate) fn bad_jars_of_owner(
+    state_dir: &Path,
+    groups: &[String],
+    entries: &[PathBuf],
+    limit: Duration,
+) -> Vec<BadJar> {
     if !as_root() || !fs::metadata(state_dir).is_ok_and(|it| it.uid() != 0) {
         return bad_jars(entries);
     }
-    let request = serde_json::to_string(&(state_dir, entries)).unwrap_or_default();
+    let request = serde_json::to_string(&(state_dir, groups, entries)).unwrap_or_default();
     let reply = run(Command::new("/proc/self/exe").arg(COMMAND), &request, limit);
     reply.ok().and_then(|reply| serde_json::from_str(&reply.out).ok()).unwrap_or_else(|| bad_jars(entries))
 }
@@ -112,8 +117,9 @@ pub(crate) fn bad_jars_of_owner(state_dir: &Path, entries: &[PathBuf], limit: Du
 /// The child of [`bad_jars_of_owner`]: reads its request from stdin, and returns the reply.
 pub(crate) fn serve() -> io::Result<String> {
     let request = io::read_to_string(io::stdin())?;
-    let (state_dir, entries): (PathBuf, Vec<PathBuf>) = serde_json::from_slice(request.as_bytes())?;
-    become_owner_of(&state_dir)?;
+    let (state_dir, groups, entries): (PathBuf, Vec<String>, Vec<PathBuf>) =
+        serde_json::from_slice(request.as_bytes())?;
+    become_owner_with(&state_dir, &groups)?;
     Ok(serde_json::to_string(&bad_jars(&entries))?)
 }
 

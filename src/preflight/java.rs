@@ -16,12 +16,13 @@ use std::time::Duration;
 
 use crate::checks::installation::{incomplete_java, jar_findings, jar_problems};
 use crate::checks::settings::{self, operator_properties};
-use crate::checks::{self, Finding, Weight, missing_classes};
+use crate::checks::{self, Finding, Weight, missing_classes, service_groups, surroundings};
 use crate::jvm::former::was_ready;
 use crate::jvm::installation::{java_cause, java_complaint, missing_file, without_jars};
 use crate::jvm::rehearsal::{Verdict, property_names, rehearse};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
+use crate::machine::host::HostRoot;
 use crate::machine::jars::{self, BadJar};
 use crate::machine::jvm_options::{JvmOptionsError, check_jvm_options, check_jvm_options_in, stored_warnings};
 use crate::machine::scratch::Scratch;
@@ -173,8 +174,9 @@ struct Flaws {
 impl Flaws {
     fn find(case: &Case<'_>, index: usize) -> Flaws {
         let (service, state_dir) = (case.plan.services[index].clone(), case.plan.config.paths.state_dir.clone());
+        let groups = service_groups(&surroundings::unit_of(&HostRoot::machine(), &case.plan.config));
         let look = spawn(move || Flaws {
-            jars: jars::bad_jars_of_owner(&state_dir, &jars::entries(&service), QUERY_LIMIT * 2),
+            jars: jars::bad_jars_of_owner(&state_dir, &groups, &jars::entries(&service), QUERY_LIMIT * 2),
             missing_of_java: missing_file(&service.program),
         });
         look.wait(Deadline::after(QUERY_LIMIT * 3)).unwrap_or_default()

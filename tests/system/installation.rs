@@ -63,6 +63,10 @@ touch kafka/libs/unused.jar && chmod 600 kafka/libs/unused.jar
 says 'warning: jar-denied: .*/unused.jar: Permission denied' kafka-node check
 chmod 600 kafka/libs/slf4j-api*
 says 'refused: jar-denied: .*/slf4j-api.*: Permission denied' kafka-node check
+rm kafka/libs/unused.jar && chgrp 4500 kafka/libs/slf4j-api* && chmod 640 kafka/libs/slf4j-api*
+mount -t tmpfs tmpfs /run && mkdir -p /run/systemd/system
+printf '[Service]\nSupplementaryGroups=4500\n' > /run/systemd/system/kafka-node.service
+kafka-node check > out || true; grep -q '^a: ' out; if grep jar-denied out; then exit 1; fi
 $service run > log 2>&1 &
 soon_says 'no permission to read a jar: .*/slf4j-api.*: Permission denied' kafka-node why
 "#);
