@@ -207,7 +207,8 @@ fn findings_of(case: &Case<'_>, index: usize, flaws: &Flaws) -> Vec<Finding> {
             let missing = flaws.missing_of_java.iter().map(lacks);
             found.extend(missing.map(|cause| incomplete_java(Weight::Warn, &service.program, &cause)));
         }
-        Verdict::Refused(_) if failure.is_some() && !flaws.jars.is_empty() => {}
+        // A damaged jar may be a leftover, beside another one that is missing.
+        Verdict::Refused(_) if failure.is_some() && flaws.jars.iter().any(BadJar::depends_on_user) => {}
         Verdict::Refused(sentence) => {
             let changed: Vec<&str> = case.differences(role).map(|it| it.what.as_str()).collect();
             found.push(match failure {
