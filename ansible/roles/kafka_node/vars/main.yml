@@ -42,6 +42,10 @@ kafka_node_codes_of_settings:
   - plugin-class-missing
   - replicas-too-many
   - java
+  - java-incomplete
+  - jar-damaged
+  - jar-denied
+  - jar-not-permitted
   - kafka-home
   - metadata-log-moved
   - zookeeper-data-moved
