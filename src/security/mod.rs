@@ -12,6 +12,7 @@ pub(crate) mod keystore;
 pub(crate) mod keystore_cache;
 pub(crate) mod listener_stores;
 pub(crate) mod mistakes;
+pub(crate) mod node_proof;
 mod pem;
 pub mod principal;
 pub(crate) mod providers;

@@ -217,14 +217,13 @@ pub(crate) async fn committed(config: &Config, deadline: Deadline) -> Result<Ima
     }
 }
 
-/// Makes the other controllers forget this node's as their leader: see [`MetadataLog::forget_leader`]. If that fails, the
+/// Makes the other controllers forget the `empty` one as their leader: see [`MetadataLog::forget_leader`]. If that fails, the
 /// controller starts as plain Kafka would.
-pub(super) async fn resign(config: &Config) {
-    let own = config.this_node().controller;
-    for other in Controller::all(config).iter().filter(|controller| controller.id != own) {
+pub(super) async fn resign(config: &Config, empty: i32) {
+    for other in Controller::all(config).iter().filter(|controller| controller.id != empty) {
         let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
         let mut log = MetadataLog { client: other.client(), cluster_id, epoch: 0, snapshot: None };
-        let _ = log.forget_leader(own, LEADER_LIMIT * 3).await;
+        let _ = log.forget_leader(empty, LEADER_LIMIT * 3).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Asks another node what its disks have: its broker if that runs, or else the supervisor that stands in for it.
 //!
-//! The reply of a supervisor is not authenticated. So in a secured cluster it names no partitions, and is believed only
-//! in what makes the asking node wait.
+//! Any host can ask a supervisor, so in a secured cluster its reply names no partitions. The rest can only make the asking
+//! node wait. So it needs no proof: a false reply allows no more than silence does, and that of kafka-node 0.6.0 counts.
 //!
 //! Effects: TCP connections to other nodes; through `stand_in`, a listener. The requests to brokers are only for
 //! short-lived processes.
@@ -19,11 +19,12 @@ use crate::client::connection::exchange::exchange;
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::broker::{BrokerClient, KafkaError, KafkaErrorKind};
 use crate::client::kafka::requests::Reason;
+use crate::config::security::SecurityPhase;
 use crate::config::{Config, Listener, Node};
 use crate::model::{BrokerId, PartitionId, Role};
 
 use super::copies::{BatchHeader, Holdings, LogEnd};
-use super::stand_in::StandIn;
+use super::stand_in::{Message, StandIn};
 
 pub(crate) enum Peer {
     Running(BrokerClient),
@@ -38,6 +39,15 @@ pub(crate) enum Peer {
 impl Peer {
     pub(crate) fn runs(&self) -> bool {
         matches!(self, Peer::Running(_) | Peer::Closed(_))
+    }
+
+    /// Whether a start may rely on this broker. Any process on its port can reject a login.
+    pub(crate) fn surely_runs(&self, config: &Config) -> bool {
+        match self {
+            Peer::Running(_) => true,
+            Peer::Closed(_) => config.security.phase < SecurityPhase::Closed,
+            Peer::Waiting(_) | Peer::Silent(_) => false,
+        }
     }
 }
 
@@ -136,7 +146,7 @@ pub(crate) async fn end_with_epoch(
 #[derive(Debug)]
 pub(super) struct Announcement {
     pub stand_in: StandIn,
-    reply: Arc<Mutex<Vec<u8>>>,
+    reply: Arc<Mutex<Arc<[u8]>>>,
 }
 
 impl Announcement {
@@ -150,19 +160,19 @@ impl Announcement {
         }
         let reply = Arc::new(Mutex::new(Announcement::text(node, holdings)));
         let current = Arc::clone(&reply);
-        let answer = move |message: &[u8]| match message {
-            [] => current.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-            _ => Vec::new(),
+        let answer = move |message: Message<'_>| match message.bytes {
+            [] => Arc::clone(&current.lock().unwrap_or_else(PoisonError::into_inner)),
+            _ => Arc::default(),
         };
-        Ok(Announcement { stand_in: StandIn::open(address, listener.bind.port, answer)?, reply })
+        Ok(Announcement { stand_in: StandIn::open(address, listener.bind.port, None, answer)?, reply })
     }
 
     pub(super) fn update(&self, node: &Node, holdings: &Holdings) {
         *self.reply.lock().unwrap_or_else(PoisonError::into_inner) = Announcement::text(node, holdings);
     }
 
-    fn text(node: &Node, holdings: &Holdings) -> Vec<u8> {
+    fn text(node: &Node, holdings: &Holdings) -> Arc<[u8]> {
         let json = serde_json::to_string(&public(node, holdings.clone())).unwrap_or_default();
-        (greeting(node) + &json).into_bytes()
+        (greeting(node) + &json).into_bytes().into()
     }
 }

@@ -54,8 +54,8 @@ pub enum Inquiry {
     /// What all nodes show about the metadata, except for those of `new` brokers. A running broker shows only whether it
     /// has partitions, so it is asked only for that.
     Witnesses { site: Site, new: Vec<BrokerId>, asks_running: bool },
-    /// This node's controller is empty, and about to join the others, which have no quorum.
-    Resignation,
+    /// This controller is empty, and about to join the others, which have no quorum.
+    Resignation { controller: i32 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -120,8 +120,8 @@ pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Repo
             all.insert(0, Testimony { node: config.this_node().name.clone(), holdings });
             Ok(Report::Witnesses(all))
         }
-        Inquiry::Resignation => {
-            metadata::resign(&config).await;
+        Inquiry::Resignation { controller } => {
+            metadata::resign(&config, controller).await;
             Ok(Report::Resigned)
         }
     };
@@ -331,9 +331,40 @@ async fn ask_other_replicas(config: &Config, lost: &mut [&mut LostReplica]) {
                 (Peer::Running(_) | Peer::Closed(_) | Peer::Silent(_), _) => None,
             };
             replica.others.extend(end.map(|end| (broker.0, end)));
-            if peer.runs() {
+            if peer.surely_runs(config) {
                 replica.running.insert(broker);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::start_guard::stand_in::StandIn;
+
+    #[test]
+    fn a_process_that_closes_connections_is_no_running_replica_of_a_secured_cluster() {
+        let stranger = StandIn::open(Ipv4Addr::LOCALHOST.into(), 0, None, |_| Arc::default()).expect("a port");
+        let text = format!(
+            "cluster.id = 'orders'\nkafka.advertised = 'address'\n\
+             [security]\nenabled = true\nbundle = '/nowhere'\nport = {}\n\
+             [[node]]\nname = 'n1'\nid = 1\naddress = '127.0.34.187'\n\
+             [[node]]\nname = 'n2'\nid = 2\naddress = '127.0.0.1'\n",
+            stranger.port
+        );
+        let config = crate::config::read(&[("f".to_owned(), &text)], Some("n1"), &[]).expect("valid");
+        let brokers = Vec::from_iter(config.nodes.iter().map(|node| node.broker));
+        let other = BTreeSet::from([brokers[1]]);
+        let state = PartitionState { replicas: brokers, ..PartitionState::default() };
+        let mut lost = LostReplica { state, left: LogEnd::EMPTY, running: BTreeSet::new(), others: BTreeMap::new() };
+        let ask = async move || {
+            ask_other_replicas(&config, &mut [&mut lost]).await;
+            (peers::running(&config, &other, LIMIT).await.len(), lost.running.len())
+        };
+        assert_eq!(block_on(Deadline::after(LIMIT), ask), Some((1, 0)), "it may run, but nothing relies on that");
     }
 }

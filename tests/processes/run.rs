@@ -14,6 +14,7 @@ mod left;
 mod pending;
 mod settings;
 mod stops;
+mod strangers;
 mod watchdog;
 mod write_back;
 

@@ -17,8 +17,50 @@ pub enum EmptyStart {
     Wait,
 }
 
-/// Decides for the member at the index `own` of `voters`, which are in the order of the configuration.
-pub fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
+/// What the ports of a voter show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    pub state: Voter,
+    /// The cluster is secured, and the reply may come from a stranger.
+    pub lacks_proof: bool,
+}
+
+impl Claim {
+    pub fn believed(state: Voter) -> Claim {
+        Claim { state, lacks_proof: false }
+    }
+
+    /// The state without what a stranger may have said.
+    pub fn proven(self) -> Voter {
+        if self.lacks_proof { Voter::Silent } else { self.state }
+    }
+}
+
+/// Decides for the member at the index `own` of `claims`, which are in the order of the configuration.
+///
+/// A claim without proof may be a stranger's, or that of a node with kafka-node 0.6.0. So the member starts only if that
+/// is right in both cases. Such a node believes this one and starts first, and its JVM then gives the proof.
+pub fn start_among(claims: &[Claim], own: usize, is_dynamic: bool) -> EmptyStart {
+    let decide = if is_dynamic { empty_dynamic_start } else { empty_start };
+    let if_true = decide(&Vec::from_iter(claims.iter().map(|claim| claim.state)), own);
+    let if_false = decide(&Vec::from_iter(claims.iter().map(|claim| claim.proven())), own);
+    if if_true == if_false { if_true } else { EmptyStart::Wait }
+}
+
+/// The member that must start in the place of the one at `own`, whose turn it would be if it believed all `claims`.
+///
+/// A node with kafka-node 0.6.0 waits for that turn, so both would wait for ever. Its vote is as good as this one's, and
+/// a stranger has none.
+pub fn substitute(claims: &[Claim], own: usize, is_dynamic: bool) -> Option<usize> {
+    let believed = Vec::from_iter(claims.iter().map(|claim| Claim::believed(claim.state)));
+    let is_next = start_among(&believed, own, is_dynamic) == EmptyStart::Join;
+    let is_empty = |claim: &Claim| matches!(claim.state, Voter::New | Voter::Emptied);
+    let are_jvms_proven = claims.iter().all(|claim| is_empty(claim) || !claim.lacks_proof);
+    let waits = start_among(claims, own, is_dynamic) == EmptyStart::Wait;
+    claims.iter().position(|claim| claim.lacks_proof && is_next && are_jvms_proven && waits)
+}
+
+fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
     let count = |state| voters.iter().filter(|voter| **voter == state).count();
     let (majority, all_respond) = (voters.len() / 2 + 1, count(Voter::Silent) == 0);
     if count(Voter::InQuorum) > 0 {
@@ -36,7 +78,7 @@ pub fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
 
 /// As [`empty_start`], in a dynamic quorum. Its first voters need the directory id of each member, and a member that
 /// has run before shows that the cluster is not new.
-pub fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
+fn empty_dynamic_start(voters: &[Voter], own: usize) -> EmptyStart {
     match empty_start(voters, own) {
         EmptyStart::Form if voters.iter().any(|voter| *voter != Voter::New) => EmptyStart::Wait,
         start => start,
@@ -104,6 +146,48 @@ mod tests {
         ];
         for (voters, own, expected) in cases {
             assert_eq!(empty_start(voters, own), expected, "{own} of {voters:?}");
+        }
+    }
+
+    fn claims(proven: &[Voter], unproven: &[Voter]) -> Vec<Claim> {
+        let unproven = unproven.iter().map(|state| Claim { state: *state, lacks_proof: true });
+        proven.iter().copied().map(Claim::believed).chain(unproven).collect()
+    }
+
+    #[test]
+    fn a_member_gives_away_only_its_own_turn_beside_proven_jvms() {
+        use Voter::{InQuorum, New, Running, Silent};
+        let cases: [(&[Voter], &[Voter], Option<usize>); 7] = [
+            (&[New, Running], &[New], Some(2)),
+            (&[New, Running, Running], &[New, New], Some(3)),
+            (&[New, Running, New], &[], None),
+            (&[New], &[New, New], None),
+            (&[New], &[New, Running], None),
+            (&[New, InQuorum], &[New], None),
+            (&[New, Running, Silent, New], &[New], None),
+        ];
+        for (proven, unproven, expected) in cases {
+            assert_eq!(substitute(&claims(proven, unproven), 0, false), expected, "{proven:?}, {unproven:?}");
+        }
+    }
+
+    #[test]
+    fn a_claim_without_proof_can_only_make_a_member_wait() {
+        use EmptyStart::{Form, Join, Wait};
+        use Voter::{Emptied, InQuorum, New, Running, Silent};
+        let cases: [(&[Voter], &[Voter], EmptyStart); 8] = [
+            (&[New], &[New, New], Wait),
+            (&[Emptied, Emptied], &[Emptied], Wait),
+            (&[New, Silent], &[InQuorum], Wait),
+            (&[New, New], &[Running], Wait),
+            (&[New, Running], &[New], Wait),
+            (&[New, New, New, Silent], &[Emptied], Wait),
+            (&[New, New], &[New], Form),
+            (&[New, InQuorum], &[New], Join),
+        ];
+        for (proven, unproven, expected) in cases {
+            let claims = claims(proven, unproven);
+            assert_eq!(start_among(&claims, 0, false), expected, "{claims:?}");
         }
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod acls;
 pub(crate) mod config_znode;
 pub(crate) mod credentials;
 pub mod fence;
+pub(crate) mod quorum_proof;
 pub(crate) mod quotas;
 pub mod session;
 pub mod srvr;

@@ -4,7 +4,10 @@
 //! A JVM without a quorum does not tell whether it has data, so the members of a new cluster must recognize each other
 //! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use.
 //!
-//! Effects: reads the data directory; removes a file; listens on a port, on a thread; TCP connections to other voters.
+//! In a secured cluster, whatever lets a member start needs a proof (ADR 40): `security::node_proof` from a supervisor, TLS
+//! or a login from a JVM.
+//!
+//! Effects: reads the data directory and the logins; removes a file; listens on a port, on a thread; TCP connections to other voters.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -22,24 +25,28 @@ use crate::checks::start_facts::{
 };
 use crate::checks::{
     Finding, Guard, START_EMPTY, VOTERS, brokers_have_more, empty_member, metadata_elsewhere, metadata_unmounted,
-    outnumbered, static_quorum, unformatted, unseen_quorum,
+    outnumbered, static_quorum, unformatted, unproven_members, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::{self, NoConnection};
-use crate::client::connection::exchange::exchange;
+use crate::client::connection::exchange::{exchange, proven_exchange};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::quorum::{self, Controller};
-use crate::client::zookeeper::srvr;
+use crate::client::zookeeper::{quorum_proof, srvr};
+use crate::config::security::SecurityPhase;
 use crate::config::{Config, Node};
-use crate::machine::background::{block_on, spawn};
+use crate::machine::background::{block_on, spawn, spawn_blocking};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
 use crate::machine::last_start;
 use crate::machine::node_release::has_data;
 use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role, Voter, may_have_quorum};
 use crate::plan::Plan;
-use crate::start_guard::members::{EmptyStart, empty_dynamic_start, empty_start};
-use crate::start_guard::stand_in::StandIn;
+use crate::security::file::read_file;
+use crate::security::jaas::JaasFile;
+use crate::security::node_proof::{NodePasswords, Seal};
+use crate::start_guard::members::{Claim, EmptyStart, start_among, substitute};
+use crate::start_guard::stand_in::{Message, StandIn};
 use crate::start_guard::survey::{Inquire, Inquiry};
 use crate::start_guard::witnesses::contradicting;
 
@@ -120,19 +127,26 @@ impl EmptyMember {
             None if fs::remove_file(&consent).is_ok() => return Ok(Admission::Start),
             Some(_) | None => {}
         }
-        let own = (own, directory);
-        if self.listener.as_ref().is_none_or(|listener| listener.own != own) {
+        let own = Member { directory, ..Member::believed(own) };
+        let passwords = NodePasswords::of(config);
+        let seal = passwords.seal(&config.this_node().name, role);
+        if self.listener.as_ref().is_none_or(|listener| listener.own != own || listener.seal != seal) {
             self.listener = None;
             // Without a listener the others take this member for silent, which only makes them wait.
-            self.listener = Listener::open(config, role, own).ok();
+            self.listener = Listener::open(config, role, own, seal).ok();
         }
-        let needs_no_leader = (self.is_new_directory && !was_static(config)) || consent.exists();
-        let mut survey = survey(config, role, own, needs_no_leader);
-        if !consent.exists() {
+        let has_consent = consent.exists();
+        let leave = if has_consent { Leave::Consent } else { Leave::of_directory(config, self.is_new_directory) };
+        let mut survey = survey(config, role, own, leave);
+        if !has_consent {
             survey.hear_brokers(plan, role, inquire);
         }
-        let Survey { mut start, finding, members, .. } = survey;
-        let is_silent_jvm = |(node, (state, _)): (&Node, &Member)| node.is_combined() && *state == Voter::Silent;
+        let Survey { mut start, finding, members, substitute, .. } = survey;
+        if let Some(node) = substitute.and_then(|index| voters(config, role).nth(index)) {
+            give_turn(config, role, node, inquire);
+        }
+        let is_silent_jvm =
+            |(node, member): (&Node, &Member)| node.is_combined() && member.claim.proven() == Voter::Silent;
         if start == EmptyStart::Form && voters(config, role).zip(&members).any(is_silent_jvm) {
             if !self.forms_without.get_or_insert_with(|| Deadline::after(SILENT_JVM_PATIENCE)).is_over() {
                 start = EmptyStart::Wait;
@@ -142,17 +156,17 @@ impl EmptyMember {
         }
         if start == EmptyStart::Form {
             if directory.is_some() {
-                let all: Option<Vec<_>> = members.iter().map(|(_, directory)| *directory).collect();
+                let all: Option<Vec<_>> = members.iter().map(|member| member.directory).collect();
                 (format.first_voters)(
                     config,
                     &all.ok_or("another controller has no dynamic quorum in its configuration")?,
                 )?;
             }
-            announce_new_cluster(config, role, &members);
+            announce_new_cluster(config, role, &members, &passwords);
         }
-        let has_quorum = members.iter().any(|(state, _)| *state == Voter::InQuorum);
+        let has_quorum = members.iter().any(Member::is_in_quorum);
         if start == EmptyStart::Join && role == Role::Controller && !has_quorum {
-            let _ = inquire(config, Inquiry::Resignation);
+            let _ = inquire(config, Inquiry::Resignation { controller: config.this_node().controller });
         }
         let is_formed = self.listener.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
         if start == EmptyStart::Wait && !is_formed {
@@ -190,8 +204,42 @@ pub(crate) struct Format {
     pub first_voters: fn(&Config, &[DirectoryId]) -> Result<(), String>,
 }
 
-/// The state of a voter, and the id of its directory if it waits for a dynamic quorum.
-type Member = (Voter, Option<DirectoryId>);
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Member {
+    claim: Claim,
+    /// The id of its directory, if it waits for a dynamic quorum.
+    directory: Option<DirectoryId>,
+}
+
+impl Member {
+    fn believed(state: Voter) -> Member {
+        Member { claim: Claim::believed(state), directory: None }
+    }
+
+    fn is_in_quorum(&self) -> bool {
+        self.claim.state == Voter::InQuorum
+    }
+
+    fn is_waiting(&self) -> bool {
+        matches!(self.claim.state, Voter::New | Voter::Emptied)
+    }
+}
+
+/// What lets a controller of a dynamic quorum start with less evidence.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leave {
+    None,
+    /// No quorum knows its directory, so it may join one that it cannot see.
+    NewDirectory,
+    /// An operator allows the same, and vouches for replies without a proof.
+    Consent,
+}
+
+impl Leave {
+    fn of_directory(config: &Config, is_new: bool) -> Leave {
+        if is_new && !was_static(config) { Leave::NewDirectory } else { Leave::None }
+    }
+}
 
 /// The finding of `kafka-node check` if the member `role` would wait. Blocks.
 pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Finding> {
@@ -207,7 +255,7 @@ pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Findi
         });
     };
     let config = plan.config_of(role);
-    let mut survey = survey(config, role, (own, None), is_unformatted(config) && !was_static(config));
+    let mut survey = survey(config, role, Member::believed(own), Leave::of_directory(config, is_unformatted(config)));
     survey.hear_brokers(plan, role, inquire);
     (survey.start == EmptyStart::Wait).then_some(survey.finding)
 }
@@ -239,8 +287,8 @@ fn left_log(root: &HostRoot, plan: &Plan, role: Role) -> Option<Finding> {
 
 /// The finding of [`left_log`], unless the member can copy the data from a quorum of the others.
 fn without_quorum(config: &Config, role: Role, left: Finding) -> Option<Finding> {
-    let Survey { start, members, unseen, .. } = survey(config, role, (Voter::Emptied, None), false);
-    if start == EmptyStart::Join && members.iter().any(|(state, _)| *state == Voter::InQuorum) {
+    let Survey { start, members, unseen, .. } = survey(config, role, Member::believed(Voter::Emptied), Leave::None);
+    if start == EmptyStart::Join && members.iter().any(Member::is_in_quorum) {
         return None;
     }
     let Some(error) = unseen else { return Some(left) };
@@ -292,21 +340,27 @@ struct Survey {
     members: Vec<Member>,
     /// Why the member waits although the others may have a quorum.
     unseen: Option<String>,
+    /// The index of the member that must start in the place of this one.
+    substitute: Option<usize>,
 }
 
 impl Survey {
+    fn waiting(finding: Finding, members: Vec<Member>) -> Survey {
+        Survey { start: EmptyStart::Wait, finding, members, unseen: None, substitute: None }
+    }
+
     /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
     fn hear_brokers(&mut self, plan: &Plan, role: Role, inquire: Inquire) {
         let config = plan.config_of(role);
         let with_state = |wanted: Voter| {
             let each = voters(config, role).zip(&self.members);
-            each.filter(move |(_, (state, _))| *state == wanted).map(|(node, _)| node)
+            each.filter(move |(_, member)| member.claim.proven() == wanted).map(|(node, _)| node)
         };
         let with_data: Vec<NodeName> = with_state(Voter::Running).map(|node| node.name.clone()).collect();
         let makes_quorum = match self.start {
             EmptyStart::Form => true,
             EmptyStart::Join => role == Role::Controller && with_state(Voter::InQuorum).next().is_none(),
-            EmptyStart::Wait => false,
+            EmptyStart::Wait => role == Role::Controller && self.substitute.is_some(),
         };
         if !makes_quorum {
             return;
@@ -314,60 +368,80 @@ impl Survey {
         let new = with_state(Voter::New).map(|node| node.broker).collect();
         let nodes = contradicting(plan, &with_data, new, inquire);
         if !nodes.is_empty() {
-            self.start = EmptyStart::Wait;
+            (self.start, self.substitute) = (EmptyStart::Wait, None);
             self.finding = brokers_have_more(config, role, &nodes, with_data.is_empty());
         }
     }
 }
 
-/// Queries all other voters, and decides. With `needs_no_leader`, a controller joins a dynamic quorum that it cannot see.
-fn survey(config: &Config, role: Role, own: Member, needs_no_leader: bool) -> Survey {
+/// Queries all other voters, and decides.
+fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();
     let index = names.iter().position(|name| *name == config.this_node().name).unwrap_or_default();
     let moved = config.clone();
     let ask = async move || {
-        let others = voters(&moved, role).filter(|node| node.name != moved.this_node().name);
-        let addresses: Vec<String> = others.map(|node| address(&moved, role, node)).collect();
-        let (mut members, unseen) = others_states(&moved, role, &addresses).await;
+        let (mut members, unseen) = others_states(&moved, role).await;
         members.insert(index.min(members.len()), own);
-        let has_quorum = moved.is_dynamic(role) && members.iter().any(|(state, _)| *state == Voter::InQuorum);
+        let has_quorum = moved.is_dynamic(role) && members.iter().any(Member::is_in_quorum);
         let is_static = has_quorum
             && quorum::describe(&other_controllers(&moved)).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
         let is_apart = role == Role::ZooKeeper && runs_apart(&moved, &members).await;
         (members, is_static, is_apart, unseen)
     };
-    let Some((members, is_static, is_apart, unseen)) = block_on(Deadline::after(LIMIT * 6), ask) else {
+    let Some((mut members, is_static, is_apart, unseen)) = block_on(Deadline::after(LIMIT * 8), ask) else {
         let finding = empty_member(config, role, &names, &vec![Voter::Silent; names.len()]);
-        return Survey { start: EmptyStart::Wait, finding, members: Vec::new(), unseen: None };
+        return Survey::waiting(finding, Vec::new());
     };
     if is_static {
-        return Survey { start: EmptyStart::Wait, finding: static_quorum(), members, unseen: None };
+        return Survey::waiting(static_quorum(), members);
     }
-    let states: Vec<Voter> = members.iter().map(|(state, _)| *state).collect();
+    let states: Vec<Voter> = members.iter().map(|member| member.claim.state).collect();
     if is_apart {
         let finding = empty_member(config, role, &names, &states);
-        return Survey { start: EmptyStart::Wait, finding, members, unseen: None };
+        return Survey::waiting(finding, members);
     }
     if let Some(finding) = outnumbered(&states).filter(|_| role == Role::ZooKeeper) {
-        return Survey { start: EmptyStart::Wait, finding, members, unseen: None };
+        return Survey::waiting(finding, members);
     }
-    let start = if config.is_dynamic(role) { empty_dynamic_start(&states, index) } else { empty_start(&states, index) };
+    if leave == Leave::Consent {
+        members.iter_mut().for_each(|member| member.claim.lacks_proof = false);
+    }
+    let decide = |claims: &[Claim]| start_among(claims, index, config.is_dynamic(role));
+    let claims: Vec<Claim> = members.iter().map(|member| member.claim).collect();
+    let start = decide(&claims);
     let Some(error) = unseen.filter(|_| start == EmptyStart::Wait) else {
-        return Survey { start, finding: empty_member(config, role, &names, &states), members, unseen: None };
+        let only_lacks_proof = decide(&Vec::from_iter(states.iter().copied().map(Claim::believed))) != start;
+        let unproven = names.iter().zip(&members).filter(|(_, member)| member.claim.lacks_proof && member.is_waiting());
+        let unproven: Vec<NodeName> = unproven.map(|(name, _)| name.clone()).collect();
+        let finding = match only_lacks_proof && !unproven.is_empty() {
+            true => unproven_members(config, role, &unproven),
+            false => empty_member(config, role, &names, &states),
+        };
+        // A combined node would take the message for a new cluster, and start its broker unchecked.
+        let is_separate = |index: &usize| voters(config, role).nth(*index).is_some_and(|node| !node.is_combined());
+        let substitute = substitute(&claims, index, config.is_dynamic(role)).filter(is_separate);
+        return Survey { start, finding, members, unseen: None, substitute };
     };
     // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
-    let joins = config.is_dynamic(role) && needs_no_leader && may_have_quorum(&states);
+    let joins = config.is_dynamic(role) && leave != Leave::None && may_have_quorum(&states);
     let finding = unseen_quorum(config, role, &states, &error);
-    Survey { start: if joins { EmptyStart::Join } else { start }, finding, members, unseen: Some(error) }
+    Survey {
+        start: if joins { EmptyStart::Join } else { start },
+        finding,
+        members,
+        unseen: Some(error),
+        substitute: None,
+    }
 }
 
 /// Whether a ZooKeeper server runs that neither serves nor takes part in an election. The only member of an ensemble
 /// starts like that, and the empty servers that came to its aid would elect each other.
 async fn runs_apart(config: &Config, members: &[Member]) -> bool {
-    if members.iter().any(|(state, _)| *state == Voter::InQuorum) {
+    if members.iter().any(Member::is_in_quorum) {
         return false;
     }
-    let running = voters(config, Role::ZooKeeper).zip(members).filter(|(_, (state, _))| *state == Voter::Running);
+    let running =
+        voters(config, Role::ZooKeeper).zip(members).filter(|(_, member)| member.claim.state == Voter::Running);
     let refuses = running.map(|(node, _)| {
         let address = format!("{}:{}", node.address, config.zookeeper.election_port);
         async move { matches!(timeout(LIMIT, dial::connect(&address)).await, Ok(Err(NoConnection::Refused))) }
@@ -375,12 +449,23 @@ async fn runs_apart(config: &Config, members: &[Member]) -> bool {
     in_parallel(refuses).await.contains(&Some(true))
 }
 
-/// What each other voter shows.
+/// What each other voter shows, with or without a proof. Not for a decision to start or to give up a copy.
 pub(crate) async fn other_voters(config: &Config, role: Role) -> Vec<(NodeName, Voter)> {
-    let others = || voters(config, role).filter(|node| node.name != config.this_node().name);
-    let addresses: Vec<String> = others().map(|node| address(config, role, node)).collect();
-    let (members, _) = others_states(config, role, &addresses).await;
-    others().zip(members).map(|(node, (state, _))| (node.name.clone(), state)).collect()
+    other_claims(config, role).await.into_iter().map(|(name, claim)| (name, claim.state)).collect()
+}
+
+pub(crate) async fn other_claims(config: &Config, role: Role) -> Vec<(NodeName, Claim)> {
+    let (members, _) = others_states(config, role).await;
+    others(config, role).zip(members).map(|(node, member)| (node.name.clone(), member.claim)).collect()
+}
+
+fn others(config: &Config, role: Role) -> impl Iterator<Item = &Node> {
+    voters(config, role).filter(|node| node.name != config.this_node().name)
+}
+
+/// Before the last phase, any host has all rights on the old ports.
+fn needs_proof(config: &Config) -> bool {
+    config.security.phase == SecurityPhase::Closed
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {
@@ -394,18 +479,35 @@ fn other_controllers(config: &Config) -> Vec<Controller> {
 }
 
 /// Lets the other waiting `members` start: they could not tell this member from an old one once its JVM runs.
-fn announce_new_cluster(config: &Config, role: Role, members: &[Member]) {
-    let waiting = voters(config, role).zip(members).filter(|(node, (state, _))| {
-        node.name != config.this_node().name && matches!(state, Voter::New | Voter::Emptied)
-    });
-    let waiting: Vec<String> = waiting.map(|(node, _)| address(config, role, node)).collect();
-    let tell = async move || drop(in_parallel(waiting.into_iter().map(|address| exchange(address, FORM, LIMIT))).await);
-    block_on(Deadline::after(LIMIT * 2), tell);
+fn announce_new_cluster(config: &Config, role: Role, members: &[Member], passwords: &NodePasswords) {
+    let waiting = voters(config, role).zip(members);
+    let waiting = waiting.filter(|(node, member)| node.name != config.this_node().name && member.is_waiting());
+    let messages = Vec::from_iter(waiting.map(|(node, _)| {
+        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
+        async move {
+            if let Some(seal) = seal
+                && proven_exchange(&address, &seal, FORM, LIMIT).await.is_some()
+            {
+                return;
+            }
+            exchange(address, FORM, LIMIT).await;
+        }
+    }));
+    block_on(Deadline::after(LIMIT * 3), async move || drop(in_parallel(messages.into_iter()).await));
 }
 
-/// The state of each other voter, and why they may have a quorum that kafka-node cannot see. `addresses` are those of
-/// their listeners.
-async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Vec<Member>, Option<String>) {
+/// Lets the member on `node` join the others, if that node has kafka-node 0.6.0. It knows only one message to start.
+fn give_turn(config: &Config, role: Role, node: &Node, inquire: Inquire) {
+    if role == Role::Controller {
+        let _ = inquire(config, Inquiry::Resignation { controller: node.controller });
+    }
+    let address = address(config, role, node);
+    block_on(Deadline::after(LIMIT * 2), async move || drop(exchange(address, FORM, LIMIT).await));
+}
+
+/// Each other voter, and why they may have a quorum that kafka-node cannot see.
+async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<String>) {
+    let addresses: Vec<String> = others(config, role).map(|node| address(config, role, node)).collect();
     let answers = if role == Role::Controller {
         quorum::answers(&quorum::probe_all(&other_controllers(config), LIMIT).await)
     } else {
@@ -416,47 +518,106 @@ async fn others_states(config: &Config, role: Role, addresses: &[String]) -> (Ve
         });
         in_parallel(requests).await.into_iter().map(|answer| answer.unwrap_or(QuorumAnswer::TimedOut)).collect()
     };
-    let states = answers.iter().map(|answer| match answer {
-        QuorumAnswer::Serving(_) | QuorumAnswer::NotVoter => Voter::InQuorum,
-        QuorumAnswer::NotServing | QuorumAnswer::NoAccess(_) => Voter::Running,
+    let members = answers.iter().map(|answer| match answer {
+        QuorumAnswer::Serving(_) | QuorumAnswer::NotVoter => Member::believed(Voter::InQuorum),
+        // Without TLS, a ZooKeeper server that has no quorum can prove nothing. To count one too many is safe: the next
+        // quorum then needs a member that does not vote.
+        QuorumAnswer::NotServing => Member::believed(Voter::Running),
+        QuorumAnswer::NoAccess(_) => {
+            Member { claim: Claim { state: Voter::Running, lacks_proof: needs_proof(config) }, directory: None }
+        }
         QuorumAnswer::Refused | QuorumAnswer::TimedOut | QuorumAnswer::Unaccepted | QuorumAnswer::Invalid(_) => {
-            Voter::Silent
+            Member::believed(Voter::Silent)
         }
     });
-    let mut states: Vec<Voter> = states.collect();
-    let leaders = answers.iter().zip(addresses).map(|(answer, address)| {
+    let mut members: Vec<Member> = members.collect();
+    let leaders = answers.iter().zip(&addresses).map(|(answer, address)| {
         let (is_hidden, address) =
             (role == Role::ZooKeeper && matches!(answer, QuorumAnswer::NoAccess(_)), address.clone());
         async move { is_hidden && awaits_followers(&address).await }
     });
-    for (state, leads) in states.iter_mut().zip(in_parallel(leaders).await) {
+    for (member, leads) in members.iter_mut().zip(in_parallel(leaders).await) {
         if leads == Some(true) {
-            *state = Voter::InQuorum;
+            member.claim.state = Voter::InQuorum;
         }
     }
-    if states.contains(&Voter::InQuorum) {
-        return (states.into_iter().map(|state| (state, None)).collect(), None);
+    if members.iter().any(Member::is_in_quorum) {
+        if role == Role::ZooKeeper && !has_proven_ensemble(config, &members).await {
+            members.iter_mut().filter(|member| member.is_in_quorum()).for_each(|it| it.claim.lacks_proof = true);
+        }
+        let is_proven = members.iter().any(|member| member.claim.proven() == Voter::InQuorum);
+        let error = "a server seems to have one, but kafka-node cannot log in to it";
+        return (members, (!is_proven).then(|| error.to_owned()));
     }
-    let replies = in_parallel(addresses.iter().map(|address| exchange(address.clone(), b"", LIMIT))).await;
-    let each = states.into_iter().zip(replies).map(|(state, reply)| {
-        let reply = reply.flatten().unwrap_or_default();
-        let known = [(NEW, Voter::New), (EMPTIED, Voter::Emptied)].into_iter();
-        let mut found = known.filter_map(|(text, state)| Some((state, reply.strip_prefix(text)?)));
-        found.next().map_or((state, None), |(state, rest)| (state, DirectoryId::parse(&String::from_utf8_lossy(rest))))
+    for (member, waiting) in members.iter_mut().zip(waiting_members(config, role).await) {
+        *member = waiting.unwrap_or(*member);
+    }
+    let states = || members.iter().map(|member| member.claim.state).zip(&answers);
+    let unknown = states().zip(&addresses).find_map(|(shown, address)| match shown {
+        (Voter::Running, QuorumAnswer::NoAccess(error)) | (Voter::Silent, QuorumAnswer::Invalid(error)) => {
+            Some(format!("{address}: {error}"))
+        }
+        _ => None,
     });
-    let members: Vec<Member> = each.collect();
-    let unknown =
-        members.iter().zip(&answers).zip(addresses).find_map(|(((state, _), answer), address)| match (state, answer) {
-            (Voter::Running, QuorumAnswer::NoAccess(error)) | (Voter::Silent, QuorumAnswer::Invalid(error)) => {
-                Some(format!("{address}: {error}"))
-            }
-            _ => None,
-        });
-    let may_run = members.iter().zip(&answers).filter(|((state, _), answer)| {
-        matches!((state, answer), (Voter::Running, _) | (Voter::Silent, QuorumAnswer::Invalid(_)))
-    });
-    let unseen = unknown.filter(|_| may_run.count() * 2 > members.len() + 1);
+    let may_run =
+        states().filter(|shown| matches!(shown, (Voter::Running, _) | (Voter::Silent, QuorumAnswer::Invalid(_))));
+    let may_have_quorum = may_run.count() * 2 > members.len() + 1;
+    // Without access to a JVM, a member cannot join even a minority.
+    let has_unproven_jvm = members.iter().any(|member| member.claim.lacks_proof && !member.is_waiting());
+    let all_respond = members.iter().all(|member| member.claim.state != Voter::Silent);
+    let unseen = unknown.filter(|_| may_have_quorum || (has_unproven_jvm && all_respond));
     (members, unseen)
+}
+
+/// For each other voter: what its supervisor says, if that stands in for it.
+async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
+    let (needs_proof, moved) = (needs_proof(config), config.clone());
+    let passwords = match needs_proof {
+        true => spawn_blocking(move || NodePasswords::of(&moved)).await.unwrap_or_default(),
+        false => NodePasswords::default(),
+    };
+    let questions = others(config, role).map(|node| {
+        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
+        async move {
+            let mut member = waiting_member(&exchange(address.clone(), b"", LIMIT).await?)?;
+            if let Some(seal) = seal
+                && let Some(reply) = proven_exchange(&address, &seal, b"", LIMIT).await
+            {
+                return waiting_member(&reply);
+            }
+            member.claim.lacks_proof = needs_proof;
+            Some(member)
+        }
+    });
+    in_parallel(questions).await.into_iter().map(Option::flatten).collect()
+}
+
+fn waiting_member(reply: &[u8]) -> Option<Member> {
+    [(NEW, Voter::New), (EMPTIED, Voter::Emptied)].into_iter().find_map(|(text, state)| {
+        let directory = DirectoryId::parse(&String::from_utf8_lossy(reply.strip_prefix(text)?));
+        Some(Member { directory, ..Member::believed(state) })
+    })
+}
+
+/// Whether the quorum that the other ZooKeeper `servers` report needs no further proof, or one of them gives it.
+async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
+    // An operator's own logins may be ones that kafka-node cannot use.
+    if !needs_proof(config) || !config.security.covers_zookeeper || config.zookeeper_tls_port().is_some() {
+        return true;
+    }
+    let file = JaasFile::of(config, Role::ZooKeeper);
+    let read = move || {
+        let file = file?;
+        file.login(&String::from_utf8_lossy(&read_file(&file.path).ok()?), &["Client"], "DIGEST-MD5")
+    };
+    let Ok(Some(login)) = spawn_blocking(read).await else { return false };
+    let serving = config.other_voters().zip(servers).filter(|(_, member)| member.is_in_quorum());
+    let logins = serving.map(|(server, _)| {
+        let (address, login) = (server.at.to_string(), login.clone());
+        // A new session waits for the disks of the servers.
+        async move { timeout(LIMIT * 4, quorum_proof::has_quorum(&address, login)).await == Ok(true) }
+    });
+    in_parallel(logins).await.contains(&Some(true))
 }
 
 /// Whether a ZooKeeper server that a majority has elected listens at `address`. It waits for the first packet of a
@@ -470,30 +631,29 @@ async fn awaits_followers(address: &str) -> bool {
 struct Listener {
     stand_in: StandIn,
     own: Member,
+    seal: Option<Seal>,
     /// Another member has found that this is a new cluster.
     is_formed: Arc<AtomicBool>,
 }
 
 impl Listener {
-    fn open(config: &Config, role: Role, own: Member) -> io::Result<Listener> {
+    fn open(config: &Config, role: Role, own: Member, seal: Option<Seal>) -> io::Result<Listener> {
         let host = &config.this_node().address;
         let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
         let is_formed = Arc::<AtomicBool>::default();
-        let formed = Arc::clone(&is_formed);
-        let stand_in = StandIn::open(address, port(config, role), move |message| reply(message, own, &formed))?;
-        Ok(Listener { stand_in, own, is_formed })
+        let (formed, needs_proof) = (Arc::clone(&is_formed), needs_proof(config));
+        let directory = own.directory.map(|id| id.to_string()).unwrap_or_default();
+        let state = if own.claim.state == Voter::New { NEW } else { EMPTIED };
+        let answer: Arc<[u8]> = [state, directory.as_bytes()].concat().into();
+        let reply = move |Message { bytes, is_proven }: Message<'_>| {
+            if bytes == FORM && (is_proven || !needs_proof) {
+                formed.store(true, Ordering::Relaxed);
+            }
+            if bytes.is_empty() { Arc::clone(&answer) } else { Arc::default() }
+        };
+        let stand_in = StandIn::open(address, port(config, role), seal.clone(), reply)?;
+        Ok(Listener { stand_in, own, seal, is_formed })
     }
-}
-
-fn reply(message: &[u8], (own, directory): Member, is_formed: &AtomicBool) -> Vec<u8> {
-    if message == FORM {
-        is_formed.store(true, Ordering::Relaxed);
-    }
-    if !message.is_empty() {
-        return Vec::new();
-    }
-    let directory = directory.map(|id| id.to_string()).unwrap_or_default();
-    [if own == Voter::New { NEW } else { EMPTIED }, directory.as_bytes()].concat()
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use crate::node::Node;
 use crate::pseudo_terminal::on_terminal;
 
 /// A ZooKeeper server that runs, but finds no quorum.
-const NO_QUORUM: &str = "serve follower 600000";
+pub const NO_QUORUM: &str = "serve follower 600000";
 
 /// The node `number` of a cluster of the nodes `all`.
-fn member(number: u8, all: [u8; 3], script: &str) -> Node {
+pub fn member(number: u8, all: [u8; 3], script: &str) -> Node {
     let node = Node::new(number, script);
     let others = all.into_iter().filter(|other| *other != number).map(|other| {
         format!(
@@ -24,17 +24,17 @@ fn member(number: u8, all: [u8; 3], script: &str) -> Node {
     node
 }
 
-fn with_data(node: Node) -> Node {
+pub fn with_data(node: Node) -> Node {
     fs::create_dir(node.path("data/version-2")).expect("made");
     fs::write(node.path("data/version-2/snapshot.0"), "").expect("written");
     node
 }
 
-fn runs(status: &Value) -> bool {
+pub fn runs(status: &Value) -> bool {
     status["services"]["zookeeper"]["pid"].is_i64()
 }
 
-fn waits_for(status: &Value, text: &str) -> bool {
+pub fn waits_for(status: &Value, text: &str) -> bool {
     status["waiting_for"].to_string().contains(text)
 }
 

@@ -7,7 +7,7 @@ use kafka_node_core::model::{BrokerId, PreflightOutcome, Role, Voter, WaitReason
 use kafka_node_core::recover::election::{Choice, Leaderless};
 use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
 use kafka_node_core::start_guard::evidence::{Known, Survey};
-use kafka_node_core::start_guard::members::{EmptyStart, Seed, Witness, empty_dynamic_start, empty_start, seed};
+use kafka_node_core::start_guard::members::{Claim, EmptyStart, Seed, Witness, seed, start_among};
 use kafka_node_core::start_guard::memory::{Candidate, Hold, Memory, Permit, Verdict};
 use kafka_node_core::start_guard::start::{ClusterView, Danger, Start, StartFacts, Suspicion, decide};
 
@@ -193,11 +193,9 @@ impl World {
         let is_new = !machine.state.has_run_member && !machine.has_partitions();
         self.nodes[node].guard.waits_as = is_empty.then_some(if is_new { Voter::New } else { Voter::Emptied });
         let states: Vec<Voter> = (0..voters).map(|voter| self.voter_state(voter)).collect();
-        let mut start = match (is_empty, self.cluster.kind.is_dynamic) {
-            (false, _) => EmptyStart::Join,
-            (true, false) => empty_start(&states, node),
-            (true, true) => empty_dynamic_start(&states, node),
-        };
+        let claims: Vec<Claim> = states.iter().copied().map(Claim::believed).collect();
+        let mut start =
+            if is_empty { start_among(&claims, node, self.cluster.kind.is_dynamic) } else { EmptyStart::Join };
         let with_data = (0..voters).filter(|voter| states[*voter] == Voter::Running || (*voter == node && !is_empty));
         let ends: Vec<_> = with_data.map(|voter| self.tells(voter, node).then(|| self.member_end(voter))).collect();
         let seed = seed(&ends).filter(|_| !states.contains(&Voter::InQuorum));
