@@ -13,7 +13,7 @@ use crate::client::connection::dial::{self, NoConnection};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::srvr;
-use crate::cluster::preconditions::empty_member::other_voters;
+use crate::cluster::preconditions::empty_member::{other_claims, other_voters};
 use crate::config::{ClusterKind, Config, Node};
 use crate::model::{NodeName, QuorumAnswer, Role, Voter};
 use crate::start_guard::peers::{self, Peer};
@@ -69,15 +69,23 @@ pub(crate) async fn nodes(config: &Config, lost: &[NodeName]) -> Vec<NodeFacts> 
     // A firewall lets the nodes reach this port.
     let of_member = if role == Role::Controller { config.controller.port } else { config.zookeeper.client_port };
     let (members, running, supervised, up) = tokio::join!(
-        other_voters(config, role),
+        other_claims(config, role),
         peers::running(config, &brokers, LIMIT),
         that_reply(given_up(), of_metrics, Result::is_ok),
         that_reply(given_up(), Some(of_member), |reply| matches!(reply, Ok(()) | Err(NoConnection::Refused)))
     );
+    let member = |node: &Node| match members.iter().find(|(name, _)| *name == node.name) {
+        // Only a proof or the operator can say that a node has no copy. The other states make `recover` do less.
+        Some((_, claim)) if matches!(claim.state, Voter::New | Voter::Emptied) && !lost.contains(&node.name) => {
+            claim.proven()
+        }
+        Some((_, claim)) => claim.state,
+        None => Voter::Silent,
+    };
     let facts = |node: &Node| NodeFacts {
         name: node.name.clone(),
         voter: (node.roles.has(role) && node.votes).then_some(node.controller),
-        member: members.iter().find(|(name, _)| *name == node.name).map_or(Voter::Silent, |(_, state)| *state),
+        member: member(node),
         has_broker_copy: role == Role::Controller && node.roles.kafka && !node.is_combined(),
         has_unread_disks: node.roles.kafka,
         runs_broker: node.roles.kafka && running.contains(&node.broker),
@@ -139,4 +147,31 @@ pub(crate) async fn loss(config: &Config) -> Option<Lack> {
         return None;
     }
     lack(config).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::machine::background::block_on;
+    use crate::machine::deadline::Deadline;
+    use crate::start_guard::stand_in::StandIn;
+
+    #[test]
+    fn in_a_secured_cluster_a_member_without_a_proof_may_have_a_copy_until_it_is_given_up() {
+        let address = Ipv4Addr::new(127, 0, 34, 52).into();
+        let stranger = StandIn::open(address, 0, None, |_| Arc::from(&b"kafka-node: new\n"[..])).expect("a port");
+        let text = format!(
+            "cluster.id = 'orders'\n[security]\nenabled = true\nbundle = '/nowhere'\ncontroller_port = {}\n\
+             [[node]]\nname = 'n1'\nid = 1\naddress = '127.0.34.187'\nroles = ['controller']\n\
+             [[node]]\nname = 'n2'\nid = 2\naddress = '{address}'\nroles = ['controller']\n",
+            stranger.port
+        );
+        let config = crate::config::read(&[("f".to_owned(), &text)], Some("n1"), &[]).expect("valid");
+        let lost = [config.nodes[1].name.clone()];
+        let ask = async move || [nodes(&config, &[]).await[1].member, nodes(&config, &lost).await[1].member];
+        assert_eq!(block_on(Deadline::after(LIMIT * 30), ask), Some([Voter::Silent, Voter::New]));
+    }
 }
