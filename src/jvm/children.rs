@@ -376,8 +376,7 @@ fn process_of(state_dir: &Path, record: &RunRecord) -> Option<ProcessId> {
 }
 
 /// How long ago a process started whose start time is `start_time` ticks after the boot.
-fn age(start_time: u64) -> Duration {
-    // The result is used only to display the age of a run.
+pub(super) fn age(start_time: u64) -> Duration {
     let started = Duration::try_from_secs_f64(start_time as f64 / TICKS).unwrap_or_default();
     uptime().and_then(|up| up.checked_sub(started)).unwrap_or_default()
 }

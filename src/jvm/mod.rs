@@ -27,6 +27,7 @@ mod run_process;
 mod run_task;
 mod shutdown;
 pub(crate) mod started;
+mod stop_markers;
 mod sweep;
 
 pub use pipes::{

@@ -17,7 +17,8 @@ use crate::checks::{spec_for_start, start_facts, tmpdir_option};
 use crate::cluster::preconditions::removed_directories;
 use crate::logs::entries::Journal;
 use crate::logs::{Framer, Losses, TruncationWatch};
-use crate::machine::background::spawn_blocking;
+use crate::machine::background::{self, spawn_blocking};
+use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, ExitStatus, Priority, Role, RunId, SpawnFailure};
@@ -27,11 +28,12 @@ use crate::supervisor::Event;
 
 use super::acceptor::AcceptorLog;
 use super::archive::Archive;
+use super::children::age;
 use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, started};
+use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, started, stop_markers};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
 /// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
@@ -39,6 +41,8 @@ use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal,
 const LAST_LINES_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum delay of the report of an exit while the kernel's evidence is read.
 const KERNEL_LIMIT: Duration = Duration::from_millis(200);
+/// Maximum delay of the report of an exit while the markers of a clean stop are read: a disk may hang.
+const MARKERS_LIMIT: Duration = Duration::from_secs(2);
 /// Interval for reading the kernel's kill counters of a running JVM, so that an old kill in its cgroup is not
 /// attributed to its own exit.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(60);
@@ -132,8 +136,10 @@ impl RunTask {
 
     async fn follow(self, process: RunProcess, mut baseline: Option<Baseline>, orders: mpsc::UnboundedReceiver<Order>) {
         let (role, run) = (self.role, self.run);
+        let start_time = process.id.start_time;
         let Some(status) = self.wait_for_exit(process, &mut baseline, orders).await else { return };
-        let evidence = self.evidence(baseline, status).await;
+        let mut evidence = self.evidence(baseline, status).await;
+        evidence.marked_clean = !evidence.said_stopped && self.has_marked_clean_stop(status, start_time).await;
         // SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV: the JVM itself crashed.
         if matches!(status, ExitStatus::Signal(4 | 6 | 7 | 8 | 11)) {
             self.remove_archive();
@@ -315,6 +321,23 @@ impl RunTask {
         let from_kernel = timeout(KERNEL_LIMIT, spawn_blocking(move || baseline.compare(status)));
         let Ok(Ok((oom_killed, report))) = from_kernel.await else { return evidence };
         Evidence { oom_killed, hs_err: report.map(|path| path.display().to_string()), ..evidence }
+    }
+
+    /// See [`Evidence::marked_clean`]. The disks are read only if the markers can prove a clean stop: they tell nothing
+    /// of a controller that was killed with the broker.
+    async fn has_marked_clean_stop(&self, status: ExitStatus, start_time: u64) -> bool {
+        let may_be_clean = match status {
+            ExitStatus::Code(code) => code == 143,
+            ExitStatus::Signal(_) => !self.spec.roles.controller,
+            ExitStatus::Unseen => true,
+        };
+        if self.role != Role::Kafka || !may_be_clean {
+            return false;
+        }
+        let plan = Arc::clone(&self.plan);
+        let read = move || stop_markers::all_written(&started::last_log_dirs(&plan.config), age(start_time));
+        let (read, deadline) = (background::spawn(read), Deadline::after(MARKERS_LIMIT));
+        matches!(spawn_blocking(move || read.wait(deadline)).await, Ok(Some(true)))
     }
 
     /// Sends an event to the loop. The loop closes this channel only when the supervisor exits.

@@ -14,6 +14,7 @@
 //! - `hang`: accepts connections but never answers. `refuse`: never listens.
 //! - `ignore-term`: ignores SIGTERM. `term-after MS`: exits with 143 that long after SIGTERM.
 //! - `work-on-term MS`: the same, and uses a core meanwhile. `drop-term`: uses a core until a second SIGTERM.
+//! - `hook`: starts the thread of Kafka's shutdown hook at SIGTERM. `close-logs`: marks its logs as closed at SIGTERM.
 //! - `exit CODE AFTER`: exits without a signal.
 //! - `fork`: leaves a grandchild in its process group that holds its pipes. `fork-away`: leaves one in another group.
 //! - `flood LINES [LEVEL]`: first writes that many numbered records to stdout, at INFO or at this level.
@@ -142,6 +143,8 @@ enum Answer {
 struct Script {
     answer: Option<Answer>,
     term: Term,
+    hook: bool,
+    close_logs: bool,
     exit: Option<(i32, Duration)>,
     fork: bool,
     fork_away: bool,
@@ -208,6 +211,7 @@ impl Fake {
         loop {
             if signals.pending().count() > 0 {
                 self.mark("term", "");
+                self.shut_down();
                 if let Term::DropsFirst = self.script.term {
                     while signals.pending().count() == 0 && begun.elapsed() < LIFE {}
                     end = Some((TERMINATED, Instant::now()));
@@ -227,6 +231,18 @@ impl Fake {
                 return ExitCode::FAILURE;
             }
             std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+
+    fn shut_down(&self) {
+        if self.script.hook {
+            let _ = std::thread::Builder::new().name("kafka-shutdown-hook".into()).spawn(|| std::thread::sleep(LIFE));
+        }
+        if self.script.close_logs {
+            let directories = self.properties.lines().find_map(|line| line.strip_prefix("log.dirs="));
+            for directory in directories.unwrap_or_default().split_terminator(',') {
+                let _ = fs::write(Path::new(directory).join(".kafka_cleanshutdown"), "");
+            }
         }
     }
 
@@ -294,6 +310,8 @@ impl Script {
         let mut script = Script {
             answer: serve("standalone", Duration::ZERO, None),
             term: Term::After(Duration::ZERO),
+            hook: false,
+            close_logs: false,
             exit: None,
             fork: false,
             fork_away: false,
@@ -317,6 +335,8 @@ impl Script {
                 "term-after" => script.term = Term::After(millis(0)),
                 "work-on-term" => script.term = Term::Works(millis(0)),
                 "exit" => script.exit = Some((word(0).parse().unwrap_or(1), millis(1))),
+                "hook" => script.hook = true,
+                "close-logs" => script.close_logs = true,
                 "fork" => script.fork = true,
                 "fork-away" => script.fork_away = true,
                 "flood" => {

@@ -76,7 +76,8 @@ impl ExitCause {
                 ExitStatus::Code(_) => false,
             }
         {
-            return if reason == SignalReason::LogsClosed { ExitCause::Stopped } else { ExitCause::Killed(reason) };
+            let has_closed_logs = reason == SignalReason::LogsClosed || evidence.marked_clean;
+            return if has_closed_logs { ExitCause::Stopped } else { ExitCause::Killed(reason) };
         }
         if evidence.oom_killed && matches!(status, ExitStatus::Signal(SIGKILL) | ExitStatus::Unseen) {
             return ExitCause::OutOfMemory;
@@ -94,8 +95,10 @@ impl ExitCause {
         if evidence.recovering && sent_sigterm(status, evidence) {
             return ExitCause::StoppedInRecovery(status);
         }
+        // A SIGTERM has cut nothing short if the broker has closed its logs.
+        let is_harmless = |signature: &Signature| evidence.marked_clean && signature.code == Signature::SIGTERM;
         match (evidence.signature, status) {
-            (Some(signature), status) if !ended_from_outside(status) => {
+            (Some(signature), status) if !ended_from_outside(status) && !is_harmless(signature) => {
                 ExitCause::Known { status, signature, class: evidence.class.clone() }
             }
             (_, ExitStatus::Code(code)) => ExitCause::Code(role, code),
@@ -106,13 +109,14 @@ impl ExitCause {
 
     /// Determines the cause if kafka-node had asked the run to stop. The exit status of an adopted run is unknown. A
     /// quorum member always stops cleanly, because it syncs everything to disk before it acknowledges it; a broker logs
-    /// that its stop is complete.
+    /// that its stop is complete, or marks its disks.
     fn of_stop(role: Role, status: ExitStatus, must_log_stop: bool, evidence: &Evidence) -> ExitCause {
+        let is_proven = evidence.said_stopped || evidence.marked_clean;
         let clean = match status {
-            ExitStatus::Code(JVM_TERMINATED) if must_log_stop => evidence.said_stopped,
+            ExitStatus::Code(JVM_TERMINATED) if must_log_stop => is_proven,
             ExitStatus::Code(0 | JVM_TERMINATED) | ExitStatus::Signal(SIGTERM) => true,
             ExitStatus::Code(_) | ExitStatus::Signal(_) => false,
-            ExitStatus::Unseen => role != Role::Kafka || evidence.said_stopped,
+            ExitStatus::Unseen => role != Role::Kafka || is_proven,
         };
         if clean { ExitCause::Stopped } else { ExitCause::StoppedUncleanly(status) }
     }
@@ -486,6 +490,8 @@ pub struct Evidence {
     pub recovering: bool,
     /// The broker logged that its stop was complete (Kafka: "shut down completed").
     pub said_stopped: bool,
+    /// This run of the broker has left `.kafka_cleanshutdown` in each of its log directories.
+    pub marked_clean: bool,
     /// The last lines of its output, oldest first; limited in number and length.
     pub last_lines: Vec<String>,
 }
@@ -510,6 +516,7 @@ mod tests {
             hs_err: Some("/data/hs_err_pid9.log".to_owned()),
             recovering: true,
             said_stopped: true,
+            marked_clean: false,
             last_lines: Vec::new(),
         }
     }
@@ -545,6 +552,18 @@ mod tests {
         };
         assert_eq!(stopped(true), ExitCause::Stopped);
         assert_eq!(stopped(false), ExitCause::StoppedUncleanly(status));
+    }
+
+    #[test]
+    fn the_markers_on_the_disks_replace_the_last_log_line() {
+        let marked = Evidence { marked_clean: true, ..named(&TERM) };
+        let stopped = |status, killed| ExitCause::classify(Role::Kafka, status, true, killed, true, &marked);
+        for status in [ExitStatus::Code(JVM_TERMINATED), ExitStatus::Unseen] {
+            assert_eq!(stopped(status, None), ExitCause::Stopped);
+        }
+        assert_eq!(stopped(ExitStatus::Signal(SIGKILL), Some(SignalReason::GraceOver)), ExitCause::Stopped);
+        assert_eq!(stopped(ExitStatus::Code(1), None), ExitCause::StoppedUncleanly(ExitStatus::Code(1)));
+        assert_eq!(unasked(ExitStatus::Unseen, &marked), ExitCause::Unseen);
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl Run {
         self.registered.or(self.sessions.last().copied())
     }
 
-    /// Whether exit code 143 of a KRaft broker is a clean stop only if the broker's log says so. A broker that gets
+    /// Whether exit code 143 of a KRaft broker is a clean stop only if its log or its disks say so. A broker that gets
     /// SIGTERM during its startup exits with 143 as well, but leaves its logs open (`BrokerServer.shutdown` does
     /// nothing unless STARTED, Kafka 4.3.1). A broker that was ready, and whose log4j file hides such lines, needs no
     /// proof.

@@ -274,8 +274,20 @@ fn assert_leaders_move_first(number: u8, stop: fn(&mut Node)) {
     let record = fs::read_to_string(&file).expect("the record");
     fs::write(&file, record.replace("role=kafka", &format!("role=kafka session={EPOCH:#x}"))).expect("written");
 
+    let heartbeats = lead(&node, number + 1, pid);
+    stop(&mut node);
+    assert!(!is_running(pid));
+    let (request, is_recorded, ran) = heartbeats.try_recv().expect("a heartbeat");
+    let wants_shutdown = [&EPOCH.to_be_bytes()[..], &[0; 8], &[0, 1, 0]].concat();
+    assert!(request.ends_with(&wants_shutdown) && is_recorded && ran, "{request:?} {is_recorded} {ran}");
+}
+
+/// Plays the active controller. Passes on each heartbeat, with whether the shutdown of the broker `pid` was recorded by
+/// then, and whether it still ran.
+fn lead(node: &Node, number: u8, pid: i32) -> mpsc::Receiver<(Vec<u8>, bool, bool)> {
+    let file = node.path("state/runs");
     let (listener, (sender, heartbeats)) =
-        (TcpListener::bind(format!("127.0.34.{}:9093", number + 1)).expect("a port"), mpsc::channel());
+        (TcpListener::bind(format!("127.0.34.{number}:9093")).expect("a port"), mpsc::channel());
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let mut request = [0; 4096];
@@ -291,9 +303,47 @@ fn assert_leaders_move_first(number: u8, stop: fn(&mut Node)) {
             let _ = stream.write_all(&[&head[..], &body].concat());
         }
     });
-    stop(&mut node);
-    assert!(!is_running(pid));
-    let (request, is_recorded, ran) = heartbeats.try_recv().expect("a heartbeat");
-    let wants_shutdown = [&EPOCH.to_be_bytes()[..], &[0; 8], &[0, 1, 0]].concat();
-    assert!(request.ends_with(&wants_shutdown) && is_recorded && ran, "{request:?} {is_recorded} {ran}");
+    heartbeats
+}
+
+/// Starts a combined node whose broker logs its epoch, and then follows `script`. Returns its pid too.
+fn registered_broker(number: u8, grace: &str, script: &str) -> (Node, i32) {
+    let mut node = kraft_node(number, "['kafka', 'controller']", "combined = true");
+    fs::create_dir(node.path("conf.d")).expect("made");
+    fs::write(node.path("conf.d/grace.toml"), format!("stop.grace = '{grace}'\n")).expect("written");
+    let script = format!("say Successfully registered broker {number} with broker epoch 26\n{script}");
+    fs::write(node.path("run/script-kafka"), script).expect("written");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.run();
+    let status = node.status_with("started", |status| runs(status, "kafka"));
+    let pid = status["services"]["kafka"]["pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()).expect("a pid");
+    let record = || fs::read_to_string(node.path("state/runs")).ok().filter(|it| it.contains("session=0x1a"));
+    until("the epoch", record, || node.log());
+    (node, pid)
+}
+
+fn adopt(node: &mut Node) {
+    node.crash();
+    node.run();
+    node.status_with("adopted", |status| runs(status, "kafka"));
+}
+
+#[test]
+fn a_broker_that_logs_nothing_stops_cleanly_if_it_marks_its_disks() {
+    for (number, script, is_adopted, code) in
+        [(135, "close-logs", false, 0), (138, "close-logs", true, 0), (194, "", false, 1)]
+    {
+        let (mut node, pid) = registered_broker(number, "1m", &format!("refuse\n{script}"));
+        let earlier = fs::File::create(node.path("logs/.kafka_cleanshutdown")).expect("made");
+        earlier.set_modified(std::time::UNIX_EPOCH).expect("the marker of an earlier run");
+        if is_adopted {
+            adopt(&mut node);
+        }
+        lead(&node, number + 1, pid);
+        node.terminate();
+        // The fake never serves, so only a second request stops it at once.
+        until("the stop", || node.log().contains("stop-deferred").then_some(()), || node.log());
+        node.terminate();
+        assert_eq!(node.end(), code, "{script:?}, adopted: {is_adopted}\n{}", node.log());
+    }
 }
