@@ -26,6 +26,7 @@ mod run_file;
 mod run_process;
 mod run_task;
 mod shutdown;
+mod shutdown_hook;
 pub(crate) mod started;
 mod stop_markers;
 mod sweep;

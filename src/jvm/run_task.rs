@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +34,9 @@ use super::exit_evidence::Baseline;
 use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
-use super::{RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, started, stop_markers};
+use super::{
+    RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, shutdown_hook, started, stop_markers,
+};
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
 /// another process that the JVM started still holds it; then it is read for a while longer, but the report does not
@@ -258,6 +261,8 @@ impl RunTask {
         let mut refresh = interval(BASELINE_INTERVAL);
         refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_terminated = false;
+        let mut shutdown = pin!(shutdown_hook::begins_unannounced(&self.spec, process.id.pid));
+        let mut is_watched = role == Role::Kafka;
         let status = loop {
             tokio::select! {
                 status = process.wait() => break status,
@@ -278,6 +283,10 @@ impl RunTask {
                     }
                 },
                 Some(session) = sessions.recv() => self.report(Event::Session { run, session }).await,
+                () = &mut shutdown, if is_watched && !is_terminated => {
+                    is_watched = false;
+                    self.report(Event::ShutsDown { run }).await;
+                }
                 _ = refresh.tick() => baseline.iter_mut().for_each(Baseline::refresh),
             }
         };

@@ -120,6 +120,9 @@ pub enum FencedBroker {
     /// This node's broker. The process has exited.
     #[error("broker exited (run {0})")]
     Crashed(RunId),
+    /// This node's broker. The process runs its shutdown hook, and will exit.
+    #[error("broker shuts down, but kafka-node did not stop it (run {0})")]
+    ShutsDown(RunId),
     /// This node's broker. The process still exists.
     #[error("broker does not respond (run {0})")]
     Hung(RunId),
@@ -134,14 +137,20 @@ pub enum FencedBroker {
 impl FencedBroker {
     pub fn run(&self) -> Option<RunId> {
         match self {
-            FencedBroker::Crashed(run) | FencedBroker::Hung(run) | FencedBroker::Stalled(run) => Some(*run),
+            FencedBroker::Crashed(run)
+            | FencedBroker::ShutsDown(run)
+            | FencedBroker::Hung(run)
+            | FencedBroker::Stalled(run) => Some(*run),
             FencedBroker::Unreachable(_) => None,
         }
     }
 
     pub fn other_node(&self) -> Option<&NodeName> {
         match self {
-            FencedBroker::Crashed(_) | FencedBroker::Hung(_) | FencedBroker::Stalled(_) => None,
+            FencedBroker::Crashed(_)
+            | FencedBroker::ShutsDown(_)
+            | FencedBroker::Hung(_)
+            | FencedBroker::Stalled(_) => None,
             FencedBroker::Unreachable(node) => Some(node),
         }
     }

@@ -1,7 +1,8 @@
 //! Who moves the partition leaders away before a KRaft broker stops. The plan leaves that to kafka-node. If kafka-node
-//! may be unable to do it, `jvm::shutdown` keeps Kafka's own controlled shutdown on for that run.
+//! may be unable to do it, `jvm::shutdown` keeps Kafka's own controlled shutdown on for that run. After a signal
+//! from outside, `jvm::shutdown_hook` has the broker fenced.
 
-use super::properties::Properties;
+use super::properties::{Properties, parse};
 
 const KEY: &str = "controlled.shutdown.enable";
 const BY_KAFKA_NODE: &str = "before a stop, kafka-node asks the controllers to move the partition leaders; with the value true, the broker would ask them itself, and would wait 5 minutes if the controllers have no quorum";
@@ -22,6 +23,13 @@ pub fn is_left_to_kafka(rendered: &[u8]) -> bool {
     String::from_utf8_lossy(rendered).contains(&entry(BY_KAFKA, true))
 }
 
+/// Whether these are the properties of a KRaft broker that does not tell the controllers of its shutdown.
+pub fn stops_unannounced(rendered: &[u8]) -> bool {
+    let properties = parse(rendered);
+    let value = |key: &str| properties.iter().rfind(|(name, _)| name == key).map_or("", |(_, value)| value.trim());
+    value("process.roles").contains("broker") && value(KEY).eq_ignore_ascii_case("false")
+}
+
 fn entry(why: &str, value: bool) -> String {
     format!("# {why}\n{KEY}={value}\n")
 }
@@ -38,5 +46,18 @@ mod tests {
         assert!(!is_left_to_kafka(planned.as_bytes()) && is_left_to_kafka(left_to_kafka(&planned).as_bytes()));
         file.pass_through(KEY, "false", "[kafka.properties]");
         assert_eq!(left_to_kafka(&file.render("head")), file.render("head"));
+    }
+
+    #[test]
+    fn only_a_kraft_broker_without_a_controlled_shutdown_stops_unannounced() {
+        for (roles, value, expected) in [
+            ("process.roles=broker", "false", true),
+            ("process.roles=broker,controller", "FALSE", true),
+            ("process.roles=broker", "true", false),
+            ("process.roles=controller", "false", false),
+            ("broker.id=1", "false", false),
+        ] {
+            assert_eq!(stops_unannounced(format!("{roles}\n{KEY}={value}\n").as_bytes()), expected, "{roles} {value}");
+        }
     }
 }

@@ -33,6 +33,9 @@ pub enum Event {
     Exited { role: Role, run: RunId, status: ExitStatus, evidence: Evidence },
     /// The broker of `run` logged that it has this ZooKeeper session.
     Session { run: RunId, session: SessionId },
+    /// The KRaft broker of `run` has begun to shut down, and does not tell the controllers. Sent at most once by each
+    /// supervisor, also if that has requested the stop.
+    ShutsDown { run: RunId },
     /// Answer to [`Probe::Preflight`].
     Preflight { role: Role, outcome: PreflightOutcome },
     /// Answer to [`Probe::QuorumMember`].

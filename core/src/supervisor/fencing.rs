@@ -2,8 +2,8 @@
 //! partitions at once, and its next start does not fail with NodeExists. Without fencing, both wait until the session
 //! expires (18 s by default). In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then
 //! means the epoch of the broker's registration, which expires after 5 s.
-//! `node` (a crash), `suspicion` (a hang or a stalled disk) and `machines` or `fetches` (a dead machine) add the
-//! sessions to close.
+//! `node` (a crash, or a signal from outside), `suspicion` (a hang or a stalled disk) and `machines` or `fetches` (a
+//! dead machine) add the sessions to close.
 //!
 //! # States and events
 //! ```text
@@ -15,7 +15,8 @@
 //! # Invariants
 //! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot
 //!   affect another run.
-//! - The session of a running broker of this node is closed only while the broker serves no client (see `suspicion`).
+//! - The session of a running broker of this node is closed only while the broker serves no client (see `suspicion`),
+//!   or shuts down.
 
 use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
 
@@ -82,9 +83,15 @@ impl Fencing {
     }
 
     /// Cancels the pending sessions of brokers that may still be running: of this node's `run`, or else of all nodes.
+    /// The latter is for the watchdog's switch, which does not apply to a broker that shuts down.
     pub(super) fn cancel_running(&mut self, run: Option<RunId>) {
-        let is_kept =
-            |whose: &FencedBroker| matches!(whose, FencedBroker::Crashed(_)) || (run.is_some() && whose.run() != run);
+        let is_kept = |whose: &FencedBroker| match whose {
+            FencedBroker::Crashed(_) => true,
+            FencedBroker::ShutsDown(_) => whose.run() != run,
+            FencedBroker::Hung(_) | FencedBroker::Stalled(_) | FencedBroker::Unreachable(_) => {
+                run.is_some() && whose.run() != run
+            }
+        };
         self.pending.retain(|entry| is_kept(&entry.whose));
     }
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::{
-    EnsembleView, Evidence, ExitCause, ExitStatus, Moment, NodeState, Notice, PeerView, QuorumAnswer,
+    EnsembleView, Evidence, ExitCause, ExitStatus, FencedBroker, Moment, NodeState, Notice, PeerView, QuorumAnswer,
     RegistrationOutcome, Rng, Role, RunId, ServiceState, SessionId, SpawnFailure, TokenOutcome, WaitReason,
 };
 
@@ -175,6 +175,7 @@ impl Supervisor {
             Event::Died { role, run } => self.handle_death(now, role, run),
             Event::Exited { role, run, status, evidence } => self.handle_end(now, role, run, Ok((status, evidence))),
             Event::Session { run, session } => self.note_session(now, run, session),
+            Event::ShutsDown { run } => self.handle_shutdown_begun(now, run),
             Event::Fence { ask, outcome } => {
                 let quorum = self.quorum(now);
                 self.fencing.handle(now, ask, outcome, quorum, &mut self.out);
@@ -331,6 +332,16 @@ impl Supervisor {
 
     pub(super) fn service_mut(&mut self, role: Role) -> (&mut Service, &mut Context) {
         (&mut self.jvms[role], &mut self.out)
+    }
+
+    /// A broker that shuts down serves no client any more, but stays leader and in sync until it is fenced. That takes
+    /// the place of Kafka's controlled shutdown, so it needs no permission of the watchdog. In the supervisor's own
+    /// stops the leaders have moved already.
+    fn handle_shutdown_begun(&mut self, now: Moment, run: RunId) {
+        let live = self.jvms.broker_mut().live_run(run);
+        if let Some(session) = live.and_then(|live| live.run.session()) {
+            self.fencing.add(now, FencedBroker::ShutsDown(run), session);
+        }
     }
 
     /// The process of `run` is gone. The supervisor closes its sessions at once, so that other nodes take over.

@@ -10,10 +10,10 @@ use std::time::Duration;
 use kafka_node_core::config::Gate;
 use kafka_node_core::model::{
     BrokerId, BrokerOutcome, Counted, Denial, DeviceActivity, EnsembleView, Evidence, ExitCause, ExitStatus,
-    FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, Partitions, PeerView,
+    FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, OffScope, Partitions, PeerView,
     PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng,
     Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StalledDirectory,
-    StopCause, TokenOutcome, WaitReason, Witness,
+    StopCause, TokenOutcome, WaitReason, WatchdogOff, Witness,
 };
 use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -424,6 +424,29 @@ fn a_dead_broker_is_fenced_by_the_epoch_that_it_named() {
     driver.exited(137);
     let fences = |action: &Action| matches!(action, Action::Probe(Probe::Fence { session: SessionId(26), .. }));
     assert!(driver.done.iter().any(fences), "{:?}", driver.done);
+}
+
+#[test]
+fn a_broker_that_shuts_down_unasked_is_fenced_whatever_the_watchdog_may_do() {
+    let fences = |driver: &Driver| {
+        driver.done.iter().any(|it| matches!(it, Action::Probe(Probe::Fence { session: SessionId(26), .. })))
+    };
+    let mut driver = without_zookeeper();
+    driver.tell(Event::ShutsDown { run: RunId(u64::MAX) });
+    assert!(!fences(&driver), "an earlier run");
+    driver.tell(Event::ShutsDown { run: driver.kafka });
+    assert!(fences(&driver), "{:?}", driver.done);
+    driver.tell(Event::Fence { ask: driver.fence, outcome: FenceOutcome::Failed("an election".into()) });
+    driver.done.clear();
+    let (by, because, since) = ("root".to_owned(), String::new(), String::new());
+    driver.tell(Event::Watchdog { off: Some(WatchdogOff { by, because, since, until: None, scope: OffScope::Node }) });
+    driver.pass(Duration::from_secs(1));
+    assert!(fences(&driver), "it is repeated: {:?}", driver.done);
+
+    let mut driver = without_zookeeper();
+    driver.stop();
+    driver.tell(Event::ShutsDown { run: driver.kafka });
+    assert!(driver.ends(Role::Kafka) && !fences(&driver), "{:?}", driver.done);
 }
 
 impl Driver {

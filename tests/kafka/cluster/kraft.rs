@@ -1,9 +1,12 @@
-//! Kafka 4.4.0 with controllers instead of ZooKeeper: starts in any order, a killed broker, one lock for all nodes, a
-//! clean stop.
+//! Kafka 4.4.0 with controllers instead of ZooKeeper: starts in any order, a killed and a terminated broker, one lock
+//! for all nodes, a clean stop.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
-use super::bed::{Bed, QUICK, pid_of, waits_for};
+use nix::sys::signal::Signal;
+
+use super::bed::{Bed, QUICK, pid_of, signal, waits_for};
 use super::claims::{race, say};
 use super::rest::{rest, switch_on};
 use super::{JAVA_17, START, STOP, assert_nothing_left, ready};
@@ -25,6 +28,26 @@ fn bed(net: &str) -> Bed {
     fs::write(bed.config().with_file_name("conf.d/kraft.toml"), text).expect("the drop-in");
     (1..=3).for_each(|n| fs::create_dir(bed.node_dir(n).join("controller")).expect("a data directory"));
     bed
+}
+
+/// Does what `kafka-server-stop.sh` does. The JVM is suspended in its shutdown, so that it cannot exit before it is fenced.
+fn stop_from_outside(bed: &Bed, n: usize) {
+    let old = pid_of(&bed.status(n), "kafka");
+    let pid = old.and_then(|pid| u32::try_from(pid).ok()).expect("a broker runs");
+    let shuts_down = || {
+        let mut threads = fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
+        threads.any(|it| fs::read(it.path().join("comm")).is_ok_and(|name| name.starts_with(b"kafka-shutdown")))
+    };
+    let begun = Instant::now();
+    signal(pid, Signal::SIGTERM);
+    while !shuts_down() {
+        assert!(begun.elapsed() < STOP, "no shutdown hook\n{}", bed.story(n));
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    signal(pid, Signal::SIGSTOP);
+    bed.until(n, "fenced before its exit", STOP, |_| bed.log_text(n).contains("kafka-node did not stop it"));
+    signal(pid, Signal::SIGCONT);
+    bed.until(n, "ready with another broker", START, |s| ready(s) && pid_of(s, "kafka") != old);
 }
 
 #[test]
@@ -65,6 +88,7 @@ fn three_nodes_without_zookeeper_start_in_any_order_outlive_a_dead_broker_share_
     let log = bed.log_text(killed);
     let fenced = log.lines().find(|line| line.contains("broker exited (run "));
     println!("{}", fenced.unwrap_or_else(|| panic!("not fenced\n{}", bed.story(killed))));
+    stop_from_outside(&bed, killed);
 
     // A rolling restart uses the same code, but takes a minute longer.
     let jvms = |n: usize| ["controller", "kafka"].map(|service| pid_of(&bed.status(n), service));

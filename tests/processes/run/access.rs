@@ -8,7 +8,7 @@ use std::thread;
 
 use serde_json::Value;
 
-use crate::node::{Node, is_running, until};
+use crate::node::{Node, is_running, kill, until};
 
 const NOT_LEADER: u8 = 6;
 const DENIED: u8 = 31;
@@ -326,6 +326,24 @@ fn adopt(node: &mut Node) {
     node.crash();
     node.run();
     node.status_with("adopted", |status| runs(status, "kafka"));
+}
+
+#[test]
+fn a_broker_is_fenced_as_soon_as_a_signal_from_outside_begins_its_shutdown() {
+    for (number, is_adopted) in [(129, false), (132, true)] {
+        let (mut node, pid) = registered_broker(number, "1s", "refuse\nhook\nignore-term");
+        assert_eq!(node.cli(&["watchdog", "off", "--because", "a test"]).2, 0);
+        if is_adopted {
+            adopt(&mut node);
+        }
+        let heartbeats = lead(&node, number + 1, pid);
+        kill(pid, "TERM");
+        let (request, _, ran) = until("a heartbeat", || heartbeats.try_recv().ok(), || node.log());
+        let wants_fence = [&26_i64.to_be_bytes()[..], &[0; 8], &[1, 0, 0]].concat();
+        assert!(request.ends_with(&wants_fence) && ran, "{request:?} {ran}");
+        until("the notice", || node.log().contains("did not stop it").then_some(()), || node.log());
+        stop(node);
+    }
 }
 
 #[test]
