@@ -58,7 +58,7 @@ fn no_warning(node: &Node) {
 
 #[test]
 fn a_crashed_jvm_starts_with_the_java_of_an_update() {
-    let mut node = Node::new(40, "");
+    let mut node = Node::new(110, "");
     let install = |node: &Node, name: &str, version: &str| {
         fs::create_dir_all(node.path(name).join("bin")).expect("made");
         fs::copy(node.path("java/bin/java"), node.path(name).join("bin/java")).expect("copied");
@@ -85,7 +85,7 @@ fn a_crashed_jvm_starts_with_the_java_of_an_update() {
 
 #[test]
 fn another_feature_release_of_java_gets_its_own_options() {
-    let mut node = Node::new(41, "");
+    let mut node = Node::new(111, "");
     fs::write(node.path("java/release"), "JAVA_VERSION=\"1.8.0_412\"\n").expect("written");
     node.run();
     let jvm = node.jvm(&node.status_with("ready", is_ready));
@@ -97,7 +97,7 @@ fn another_feature_release_of_java_gets_its_own_options() {
 
 #[test]
 fn a_missing_java_is_named_before_the_crash_and_awaited_after_it() {
-    let (node, jvm) = linked(42);
+    let (node, jvm) = linked(112);
     fs::rename(node.path("java"), node.path("away")).expect("renamed");
     warning(&node, "the Java in ");
     kill(jvm, "KILL");
@@ -109,7 +109,7 @@ fn a_missing_java_is_named_before_the_crash_and_awaited_after_it() {
 
 #[test]
 fn a_crashed_jvm_follows_the_link_to_the_same_release() {
-    let (node, jvm) = linked(43);
+    let (node, jvm) = linked(113);
     install_kafka(&node, "second", "3.5.8");
     fs::remove_dir_all(node.path("first")).expect("removed");
     assert!(node.cli(&["why"]).0.starts_with("nothing to wait for"));
@@ -119,7 +119,7 @@ fn a_crashed_jvm_follows_the_link_to_the_same_release() {
 
 #[test]
 fn a_crash_is_no_upgrade_and_the_reload_is_named() {
-    let (node, jvm) = linked(44);
+    let (node, jvm) = linked(114);
     install_kafka(&node, "second", "3.8.4");
     kill(jvm, "KILL");
     assert!(next_jvm(&node, jvm).contains("first/libs/*"));
@@ -142,7 +142,7 @@ fn a_crash_is_no_upgrade_and_the_reload_is_named() {
 
 #[test]
 fn a_new_java_that_would_not_start_is_named_while_the_jvm_runs() {
-    let (mut node, _) = linked(45);
+    let (mut node, _) = linked(115);
     no_warning(&node);
     fs::write(node.path("java/release"), "JAVA_VERSION=\"11.0.99\"\n").expect("written");
     fs::rename(node.path("java/bin/java"), node.path("working")).expect("renamed");
@@ -157,7 +157,7 @@ fn a_new_java_that_would_not_start_is_named_while_the_jvm_runs() {
 
 #[test]
 fn a_node_starts_and_reloads_without_a_cache() {
-    let mut node = Node::new(46, "");
+    let mut node = Node::new(116, "");
     // Also root cannot create a directory below a file.
     File::create(node.path("file")).expect("made");
     configure(&node, "paths.cache_dir = 'ROOT/file/cache'");
@@ -178,11 +178,11 @@ fn systemd_tries_again_while_the_machine_lacks_something() {
         node
     };
     let mut nodes = [
-        (lacks(47, "java.home = 'ROOT/none'"), 75),
-        (lacks(48, "kafka.home = 'ROOT/none'"), 75),
-        (lacks(49, "paths.runtime_dir = 'ROOT/file/run'"), 75),
-        (lacks(50, "zookeeper.properties.'x.password' = { credential = 'absent' }"), 75),
-        (lacks(51, "nonsense = 1"), 78),
+        (lacks(117, "java.home = 'ROOT/none'"), 75),
+        (lacks(118, "kafka.home = 'ROOT/none'"), 75),
+        (lacks(119, "paths.runtime_dir = 'ROOT/file/run'"), 75),
+        (lacks(120, "zookeeper.properties.'x.password' = { credential = 'absent' }"), 75),
+        (lacks(125, "nonsense = 1"), 78),
     ];
     for (node, exit) in &mut nodes {
         assert_eq!(node.end(), *exit, "{}", node.log());
@@ -191,7 +191,7 @@ fn systemd_tries_again_while_the_machine_lacks_something() {
 
 #[test]
 fn a_node_that_was_ready_does_not_blame_its_configuration_for_a_missing_java() {
-    let (mut node, _) = linked(52);
+    let (mut node, _) = linked(126);
     node.terminate();
     assert_eq!(node.end(), 0);
     fs::remove_dir_all(node.path("java")).expect("removed");
@@ -201,7 +201,7 @@ fn a_node_that_was_ready_does_not_blame_its_configuration_for_a_missing_java() {
 
 #[test]
 fn a_supervisor_asks_systemd_for_a_runtime_directory_that_it_cannot_create() {
-    let mut node = Node::new(53, "");
+    let mut node = Node::new(127, "");
     configure(&node, "paths.runtime_dir = 'ROOT/above/run'");
     node.environment("NOTIFY_SOCKET", &node.path("none").display().to_string());
     node.run();
