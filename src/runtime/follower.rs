@@ -1,6 +1,5 @@
 //! Does this node's part of an upgrade of Kafka, or of a change of `kafka-node apply`, in a child process: the shared
-//! document decides what comes next, and the child does it. A task that fails or is interrupted is repeated, by this
-//! node or by another.
+//! document decides what comes next, `workflow::follower` decides when, and the child does it.
 //!
 //! Effects: a thread and a process for each task; the clock.
 
@@ -8,12 +7,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
 use crate::logs::entries::Journal;
-use crate::model::{ChangeSeen, Priority, UpgradeSeen, WorkKind, WorkTask};
+use crate::machine::clock::Clock;
+use crate::model::{ChangeSeen, UpgradeSeen, WorkTask};
+use crate::workflow::follower::{self, Effect};
 use crate::workflow::worker::Outcome;
 
 use super::child::{Child, Request};
@@ -57,6 +57,7 @@ impl Followed for ChangeSeen {
 pub(super) struct Follower<W> {
     child: Child,
     journal: Journal,
+    clock: Clock,
     known: Mutex<Known<W>>,
     /// A task has changed the documents, so the next one may be due.
     pub advanced: Notify,
@@ -65,106 +66,57 @@ pub(super) struct Follower<W> {
 #[derive(Debug)]
 struct Known<W> {
     work: Option<W>,
-    /// Since when this supervisor knows of its present task.
-    task: Option<(WorkTask, Instant)>,
-    is_working: bool,
-    /// The id of the last question for which a child was started.
-    question: String,
-    /// A question came while a child worked, which may exit without having read it.
-    may_miss_question: bool,
-    /// The last error, which is logged once.
-    error: String,
+    tasks: follower::Follower,
 }
 
 impl<W: Followed> Follower<W> {
     pub(super) fn new(child: Child, journal: Journal) -> Arc<Follower<W>> {
-        let known = Known {
-            work: None,
-            task: None,
-            is_working: false,
-            question: String::new(),
-            may_miss_question: false,
-            error: String::new(),
-        };
-        Arc::new(Follower { child, journal, known: Mutex::new(known), advanced: Notify::new() })
+        let known = Mutex::new(Known { work: None, tasks: follower::Follower::default() });
+        Arc::new(Follower { child, journal, clock: Clock::start(), known, advanced: Notify::new() })
     }
 
     /// The work that is in progress, as last read. Its task has the time that is left until it begins.
     pub(super) fn seen(&self) -> Option<W> {
         let known = self.known();
         let mut work = known.work.clone()?;
-        *work.task() = known.task.clone().filter(|(task, _)| !task.only_watches()).map(|(task, since)| WorkTask {
-            after_seconds: task.after_seconds.saturating_sub(since.elapsed().as_secs()),
-            ..task
-        });
+        *work.task() = known.tasks.task(self.clock.now());
         Some(work)
     }
 
     /// Takes note of the work as just read, and begins this node's task if it is due.
     pub(super) fn follow(self: &Arc<Follower<W>>, mut work: Option<W>) {
-        let mut known = self.known();
         let task = work.as_mut().and_then(|work| work.task().clone());
+        let mut known = self.known();
         known.work = work;
-        let Some(task) = task else {
-            known.task = None;
-            return;
-        };
-        let since = match &known.task {
-            Some((same, since)) if *same == task => *since,
-            Some(_) | None => Instant::now(),
-        };
-        let is_due = since.elapsed() >= Duration::from_secs(task.after_seconds);
-        // A question of a command interrupts a wait, such as that for a silent worker, but does not prolong it.
-        if task.work != WorkKind::Check {
-            known.task = Some((task.clone(), since));
-        }
-        if is_due && !known.is_working {
-            self.begin(&mut known, task);
-        }
+        let due = known.tasks.follow(self.clock.now(), task);
+        drop(known);
+        self.begin(due);
     }
 
-    /// Answers a question that was just asked. The child reads for itself whether it is still open.
+    /// Answers a question that was just asked.
     pub(super) fn answer(self: &Arc<Follower<W>>, question: WorkTask) {
-        let mut known = self.known();
-        if known.question == question.id {
-            return;
-        }
-        match known.is_working {
-            true => known.may_miss_question = true,
-            false => self.begin(&mut known, question),
-        }
+        let due = self.known().tasks.answer(question);
+        self.begin(due);
     }
 
-    fn begin(self: &Arc<Follower<W>>, known: &mut Known<W>, task: WorkTask) {
-        if task.work == WorkKind::Check {
-            known.question.clone_from(&task.id);
-        }
-        // Not a thread of the runtime: the supervisor would wait for it when it exits.
+    fn begin(self: &Arc<Follower<W>>, due: Option<WorkTask>) {
+        let Some(task) = due else { return };
         let follower = Arc::clone(self);
-        known.is_working = thread::Builder::new().name("stage".to_owned()).spawn(move || follower.work(task)).is_ok();
+        let work = move || follower.finish(follower.child.work(W::request(task)));
+        // Not a thread of the runtime: the supervisor would wait for it when it exits.
+        if let Err(error) = thread::Builder::new().name("stage".to_owned()).spawn(work) {
+            self.finish(Err(format!("cannot start a thread: {error}")));
+        }
     }
 
-    fn work(&self, task: WorkTask) {
-        let result = self.child.work(W::request(task)).map_err(|error| error.trim().replace('\n', "; "));
+    fn finish(&self, result: Result<Outcome, String>) {
         let mut known = self.known();
-        known.is_working = false;
-        known.task.take_if(|(task, _)| task.only_watches()); // its pause begins again
-        let may_miss_question = std::mem::take(&mut known.may_miss_question);
-        match result {
-            Ok(Outcome { lines, reloads, has_advanced }) => {
-                known.error.clear();
-                lines.into_iter().for_each(|line| self.journal.say(Priority::Info, line));
-                if reloads {
-                    signal::reload();
-                } else if has_advanced || may_miss_question {
-                    self.advanced.notify_one();
-                }
+        for effect in known.tasks.finish(W::NAME, result) {
+            match effect {
+                Effect::Log(priority, text) => self.journal.say(priority, text),
+                Effect::Reload => signal::reload(),
+                Effect::ReadDocuments => self.advanced.notify_one(),
             }
-            Err(error) if error != known.error => {
-                self.journal.say(Priority::Warning, format!("{}: {error}; retrying", W::NAME));
-                known.error = error;
-            }
-            Err(_) => {}
         }
     }
 

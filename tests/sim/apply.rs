@@ -14,6 +14,8 @@
 mod cluster;
 #[path = "apply/files.rs"]
 mod files;
+#[path = "apply/follower.rs"]
+mod follower;
 #[path = "apply/operator.rs"]
 mod operator;
 #[path = "apply/process.rs"]

@@ -1,6 +1,6 @@
 //! The engine of long work in stages, such as an upgrade or the change of `kafka-node apply`: the `question` to all
-//! nodes, the `setup` of their machines, the `exclusion` of other work, the `orders` of an operator, and the loop of a
-//! `worker`.
+//! nodes, the `setup` of their machines, the `exclusion` of other work, the `orders` of an operator, the loop of a
+//! `worker`, and the `follower` that starts it.
 //!
 //! The engine reaches the outside only through [`Documents`], so the simulation runs it unchanged. Absent on purpose:
 //! what a stage does, and which node does it.
@@ -8,6 +8,7 @@
 pub mod documents;
 mod error;
 pub mod exclusion;
+pub mod follower;
 pub mod orders;
 pub mod question;
 pub mod setup;

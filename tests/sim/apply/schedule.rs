@@ -1,4 +1,4 @@
-//! Runs one schedule: each second the world, the commands, and the child process of each supervisor.
+//! Runs one schedule: each second the world, the commands, and the child processes of each supervisor.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use kafka_node_core::apply::worker::ApplyWorker;
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::cluster::documents::workflow::Order;
 use kafka_node_core::membership::placement::{Goal, Job};
-use kafka_node_core::model::{WorkKind, WorkTask};
+use kafka_node_core::model::WorkTask;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
 use kafka_node_core::workflow::LongWork;
@@ -19,6 +19,7 @@ use kafka_node_core::workflow::worker::{Outcome, Turn, Worker, work};
 use crate::invariants::{Broken, hold};
 
 use super::files::Value;
+use super::follower::Followed;
 use super::operator::{Operator, apply};
 use super::process::{Kind, Link, Process};
 use super::world::{Counts, FAULTS, RECOVERY, World, name};
@@ -30,9 +31,8 @@ pub struct Schedule {
 
 #[derive(Default)]
 struct Supervisor {
-    /// Its task, and since when it knows of that.
-    task: Option<(WorkTask, u64)>,
-    child: Option<Process<Outcome>>,
+    upgrade: Followed<World>,
+    change: Followed<World>,
 }
 
 impl Schedule {
@@ -152,7 +152,7 @@ impl Schedule {
     }
 
     fn is_quiet(&self) -> bool {
-        self.world.borrow().is_quiet() && self.supervisors.iter().all(|it| it.child.is_none())
+        self.world.borrow().is_quiet() && self.supervisors.iter().all(|it| it.upgrade.is_idle() && it.change.is_idle())
     }
 
     fn tick(&mut self) -> Result<(), Broken> {
@@ -175,33 +175,25 @@ impl Supervisor {
             *self = Supervisor::default();
         } else if world.cluster.is_available() {
             let of_upgrade = world.upgrade.flow().and_then(|flow| flow.admission());
-            let of_change = world.doc.task(&name(node), world.roll.as_ref());
-            // A question interrupts the wait for a silent worker, but does not prolong it.
-            let question = of_change.clone().filter(|task| task.work == WorkKind::Check);
-            if question.is_none() {
-                let task = of_upgrade.clone().or(of_change);
-                let known = self.task.take().filter(|(known, _)| Some(known) == task.as_ref());
-                self.task = known.or(task.map(|task| (task, world.now)));
-            }
-            let waited = self.task.clone().filter(|(task, since)| world.now - since >= task.after_seconds);
-            if let Some(due) = question.or(waited.map(|(task, _)| task)).filter(|_| self.child.is_none()) {
-                let main = async move |link| child(link, &due, Some(&due) == of_upgrade.as_ref()).await;
-                self.child = Some(Process::new(shared, node, Kind::Worker, main));
-            }
+            self.upgrade.follow(world.now, of_upgrade, |due| {
+                Process::new(shared, node, Kind::Worker, async move |link| upgrade_child(link, &due).await)
+            });
+            self.change.follow(world.now, world.doc.task(&name(node), world.roll.as_ref()), |due| {
+                Process::new(shared, node, Kind::Worker, async move |link| apply_child(link, &due).await)
+            });
         }
         drop(world);
-        if self.child.as_mut().map(Process::run).transpose()?.flatten().is_some() {
-            self.child = None;
-        }
-        Ok(())
+        self.upgrade.run()?;
+        self.change.run()
     }
 }
 
-async fn child(link: Link, due: &WorkTask, is_of_upgrade: bool) -> Result<Outcome, String> {
+async fn upgrade_child(link: Link, due: &WorkTask) -> Result<Outcome, String> {
+    work::<_, ApplyDoc>(&link, &name(link.node), Some(due), &mut NoStages).await
+}
+
+async fn apply_child(link: Link, due: &WorkTask) -> Result<Outcome, String> {
     let node = name(link.node);
-    if is_of_upgrade {
-        return work::<_, ApplyDoc>(&link, &node, Some(due), &mut NoStages).await;
-    }
     let (tasks, loaded) = (link.world.borrow().decisions.tasks, link.world.borrow().machines[link.node].loaded.clone());
     let leaving = loaded.brokers_that(|entry| entry.leaves);
     let mut worker = ApplyWorker::new(&link, link.clone(), tasks, node.clone(), leaving);

@@ -4,11 +4,12 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use kafka_node_core::apply::worker::ApplyWorker;
-use kafka_node_core::model::{WorkKind, WorkTask};
+use kafka_node_core::model::WorkTask;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::workflow::LongWork;
 use kafka_node_core::workflow::worker::{Outcome, work};
 
+use crate::apply::follower::Followed;
 use crate::apply::process::{Kind, Link, Process};
 use crate::invariants::{Broken, hold};
 use crate::name;
@@ -28,7 +29,7 @@ pub fn run(world: World) -> Result<Counts, Broken> {
 /// `story` adds faults at chosen moments. It is called each second.
 pub fn run_with(mut world: World, story: fn(&mut World)) -> Result<Counts, Broken> {
     let mut operator = Operator::new(&mut world.rng);
-    let mut supervisors: [Supervisor; MOST_NODES] = Default::default();
+    let mut supervisors: [Followed<World>; MOST_NODES] = Default::default();
     world.note("files", |world| format!("{:?}", world.files));
     let shared = Rc::new(RefCell::new(world));
     while !operator.is_content {
@@ -36,7 +37,7 @@ pub fn run_with(mut world: World, story: fn(&mut World)) -> Result<Counts, Broke
         story(&mut shared.borrow_mut());
         let nodes = shared.borrow().machines.len();
         for (node, supervisor) in supervisors.iter_mut().enumerate().take(nodes) {
-            supervisor.supervise(&shared, node)?;
+            supervise(supervisor, &shared, node)?;
         }
         operator.act(&shared)?;
         let world = shared.borrow();
@@ -52,48 +53,17 @@ pub fn run_with(mut world: World, story: fn(&mut World)) -> Result<Counts, Broke
     Ok(std::mem::take(&mut world.counts))
 }
 
-#[derive(Default)]
-struct Supervisor {
-    /// Its task, and since when it knows of that.
-    task: Option<(WorkTask, u64)>,
-    child: Option<Process<Outcome, World>>,
-}
-
-impl Supervisor {
-    fn supervise(&mut self, shared: &Rc<RefCell<World>>, node: usize) -> Result<(), Broken> {
-        if shared.borrow().machines[node].loaded.is_none() {
-            *self = Supervisor::default();
-            return Ok(());
-        }
-        let due = self.due(&shared.borrow(), node);
-        if let Some(due) = due
-            && self.child.is_none()
-        {
-            self.child = Some(Process::new(shared, node, Kind::Worker, async move |link| child(link, &due).await));
-        }
-        if let Some(child) = &mut self.child
-            && child.run()?.is_some()
-        {
-            self.child = None;
-        }
-        Ok(())
+fn supervise(change: &mut Followed<World>, shared: &Rc<RefCell<World>>, node: usize) -> Result<(), Broken> {
+    let world = shared.borrow();
+    if world.machines[node].loaded.is_none() {
+        *change = Followed::default();
+    } else if world.is_available() {
+        change.follow(world.now, world.doc.task(&name(node), world.roll.as_ref()), |due| {
+            Process::new(shared, node, Kind::Worker, async move |link| child(link, &due).await)
+        });
     }
-
-    fn due(&mut self, world: &World, node: usize) -> Option<WorkTask> {
-        if !world.is_available() {
-            return None;
-        }
-        let task = world.doc.task(&name(node), world.roll.as_ref());
-        // A question interrupts the wait for a silent worker, but does not prolong it.
-        if task.as_ref().is_some_and(|task| task.work == WorkKind::Check) {
-            return task;
-        }
-        if self.task.as_ref().map(|(known, _)| known) != task.as_ref() {
-            self.task = task.map(|task| (task, world.now));
-        }
-        let (task, since) = self.task.as_ref()?;
-        (world.now - since >= task.after_seconds).then(|| task.clone())
-    }
+    drop(world);
+    change.run()
 }
 
 async fn child(link: Link<World>, due: &WorkTask) -> Result<Outcome, String> {
