@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::client::connection::dial;
 use crate::machine::background::spawn_blocking;
@@ -26,7 +26,6 @@ const HOOK: &[u8] = b"kafka-shutdown-";
 /// Time between two looks at the number of threads. On average, writes wait half of it.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// A broker closes its port within milliseconds, unless it is paused or starved.
-const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 const CLOSE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns once the JVM `pid`, which runs with `spec`, shuts down without telling the controllers. Never returns for
@@ -39,12 +38,9 @@ pub(super) async fn begins_unannounced(spec: &ServiceSpec, pid: i32) {
     }
     hook_runs(Path::new(&format!("/proc/{pid}/task"))).await;
     // A heartbeat would unfence the broker again. It stops them before it closes its port (`BrokerServer.shutdown`).
-    let closed = async {
-        while dial::connect(&spec.probe_address).await.is_ok() {
-            sleep(CLOSE_INTERVAL).await;
-        }
-    };
-    let _ = timeout(CLOSE_LIMIT, closed).await;
+    while dial::connect(&spec.probe_address).await.is_ok() {
+        sleep(CLOSE_INTERVAL).await;
+    }
 }
 
 /// The link count of `threads` follows their number, so a look at rest is one system call. The names are read twice

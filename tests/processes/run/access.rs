@@ -337,7 +337,15 @@ fn a_broker_is_fenced_as_soon_as_a_signal_from_outside_begins_its_shutdown() {
             adopt(&mut node);
         }
         let heartbeats = lead(&node, number + 1, pid);
+        // A starved broker keeps its port for seconds, and would unfence itself meanwhile.
+        let port = std::net::TcpListener::bind((node.address(), 9092)).expect("the broker's port");
         kill(pid, "TERM");
+        port.set_nonblocking(true).expect("set");
+        for _ in 0..100 {
+            until("a look at the port", || port.accept().ok(), || node.log());
+        }
+        assert!(heartbeats.try_recv().is_err(), "fenced while its port is open");
+        drop(port);
         let (request, _, ran) = until("a heartbeat", || heartbeats.try_recv().ok(), || node.log());
         let wants_fence = [&26_i64.to_be_bytes()[..], &[0; 8], &[1, 0, 0]].concat();
         assert!(request.ends_with(&wants_fence) && ran, "{request:?} {ran}");
