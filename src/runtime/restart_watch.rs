@@ -5,6 +5,7 @@
 //! Effects: through `jvm::renewal`, `jvm::inputs` and `preflight`, on a thread that may block.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ use super::child::ask_in_child;
 
 /// Time between two looks that no operator has requested.
 const INTERVAL: Duration = Duration::from_secs(60);
+/// Files must stay the same for this long before Java judges them. An update replaces them one by one.
+const SETTLE: Duration = Duration::from_secs(10);
 /// Time after which Java judges the same files again that it has refused. The machine may only have been busy.
 const REFUSAL_LASTS: Duration = Duration::from_secs(600);
 /// How long a request for the status waits for a look.
@@ -43,6 +46,8 @@ pub(super) struct RestartWatch {
     warnings: Arc<Mutex<BTreeMap<Role, Shortage>>>,
     /// Only the thread locks it.
     verdicts: Arc<Mutex<BTreeMap<Role, Verdict>>>,
+    /// The last look has found files that Java has not judged yet.
+    has_changes: Arc<AtomicBool>,
     /// The JVMs of the last look.
     pids: Vec<i32>,
     due: Option<Deadline>,
@@ -54,13 +59,21 @@ pub(super) struct RestartWatch {
 struct Verdict {
     pid: i32,
     files: Vec<u8>,
-    refusal: Option<(Finding, Deadline)>,
+    state: State,
+}
+
+/// `due` is when Java judges the files.
+enum State {
+    Accepted,
+    Changed { due: Deadline },
+    Refused { finding: Box<Finding>, due: Deadline },
 }
 
 impl RestartWatch {
-    /// Looks at the machine if that is due, or if a JVM is new.
+    /// Looks at the machine if that is due, if a JVM is new, or while files change.
     pub(super) fn refresh(&mut self, jvms: Vec<Jvm>) {
-        if self.due.is_none_or(Deadline::is_over) || jvms.iter().any(|jvm| !self.pids.contains(&jvm.pid)) {
+        let has_new_jvm = jvms.iter().any(|jvm| !self.pids.contains(&jvm.pid));
+        if self.due.is_none_or(Deadline::is_over) || has_new_jvm || self.has_changes.load(Ordering::Relaxed) {
             self.start_look(jvms);
         }
     }
@@ -90,14 +103,18 @@ impl RestartWatch {
         self.due = Some(Deadline::after(INTERVAL));
         self.pids = jvms.iter().map(|jvm| jvm.pid).collect();
         let (warnings, verdicts) = (Arc::clone(&self.warnings), Arc::clone(&self.verdicts));
+        let has_changes = Arc::clone(&self.has_changes);
         let (end, ended) = oneshot::channel();
         self.look = Some(self.worker.spawn(move || {
+            let mut verdicts = lock(&verdicts);
             for jvm in &jvms {
-                let warning = warning_about(jvm, &mut lock(&verdicts));
+                let warning = warning_about(jvm, &mut verdicts);
                 let mut warnings = lock(&warnings);
                 warnings.remove(&jvm.role);
                 warnings.extend(warning.map(|warning| (jvm.role, warning)));
             }
+            let mut states = jvms.iter().filter_map(|jvm| verdicts.get(&jvm.role)).map(|verdict| &verdict.state);
+            has_changes.store(states.any(|state| matches!(state, State::Changed { .. })), Ordering::Relaxed);
             let _ = end.send(());
         }));
         Some(ended)
@@ -135,17 +152,25 @@ fn refusal(jvm: &Jvm, plan: &Plan, verdicts: &mut BTreeMap<Role, Verdict>) -> Op
     let mut files = Inputs::read(plan, service).visible_identity();
     // Parts of Java, such as the time zones, come from other packages.
     files.extend(missing_file(&service.program).iter().flat_map(|file| file.as_os_str().as_encoded_bytes()));
-    let is_current =
-        |last: &Verdict| last.files == files && !last.refusal.as_ref().is_some_and(|(_, lasts)| lasts.is_over());
-    let refusal = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {
-        Some(last) if is_current(&last) => last.refusal,
-        None if Inputs::last(plan, jvm.role).and_then(|it| it.started_with).is_none_or(|it| it == files) => None,
-        Some(_) | None => {
-            let findings = examine(plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
-            let refusal = findings.into_iter().find(|finding| finding.weight == Weight::Refuse);
-            refusal.map(|finding| (finding, Deadline::after(REFUSAL_LASTS)))
-        }
+    let are_those_of_start =
+        || Inputs::last(plan, jvm.role).and_then(|it| it.started_with).is_none_or(|it| it == files);
+    let state = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {
+        None if are_those_of_start() => State::Accepted,
+        Some(last) if last.files == files => match last.state {
+            State::Changed { due } | State::Refused { due, .. } if due.is_over() => judge(plan),
+            state => state,
+        },
+        Some(_) | None => State::Changed { due: Deadline::after(SETTLE) },
     };
-    verdicts.insert(jvm.role, Verdict { pid: jvm.pid, files, refusal: refusal.clone() });
-    refusal.map(|(finding, _)| finding)
+    let refusal = if let State::Refused { finding, .. } = &state { Some(Finding::clone(finding)) } else { None };
+    verdicts.insert(jvm.role, Verdict { pid: jvm.pid, files, state });
+    refusal
+}
+
+fn judge(plan: &Plan) -> State {
+    let findings = examine(plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
+    match findings.into_iter().find(|finding| finding.weight == Weight::Refuse) {
+        Some(finding) => State::Refused { finding: Box::new(finding), due: Deadline::after(REFUSAL_LASTS) },
+        None => State::Accepted,
+    }
 }
