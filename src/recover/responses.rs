@@ -16,6 +16,7 @@ use crate::client::zookeeper::srvr;
 use crate::cluster::preconditions::empty_member::{other_claims, other_voters};
 use crate::config::{ClusterKind, Config, Node};
 use crate::model::{NodeName, QuorumAnswer, Role, Voter};
+use crate::start_guard::members::Claim;
 use crate::start_guard::peers::{self, Peer};
 
 use super::freshness::{Leadership, Leaderships};
@@ -74,18 +75,20 @@ pub(crate) async fn nodes(config: &Config, lost: &[NodeName]) -> Vec<NodeFacts> 
         that_reply(given_up(), of_metrics, Result::is_ok),
         that_reply(given_up(), Some(of_member), |reply| matches!(reply, Ok(()) | Err(NoConnection::Refused)))
     );
-    let member = |node: &Node| match members.iter().find(|(name, _)| *name == node.name) {
-        // Only a proof or the operator can say that a node has no copy. The other states make `recover` do less.
-        Some((_, claim)) if matches!(claim.state, Voter::New | Voter::Emptied) && !lost.contains(&node.name) => {
-            claim.proven()
-        }
-        Some((_, claim)) => claim.state,
-        None => Voter::Silent,
+    let claim = |node: &Node| {
+        let found = members.iter().find(|(name, _)| *name == node.name);
+        found.map_or(Claim::believed(Voter::Silent), |(_, claim)| *claim)
+    };
+    // Only a proof or the operator can say that a node has no copy. The other states make `recover` do less.
+    let seems_empty = |node: &Node| {
+        let Claim { state, lacks_proof } = claim(node);
+        lacks_proof && matches!(state, Voter::New | Voter::Emptied) && !lost.contains(&node.name)
     };
     let facts = |node: &Node| NodeFacts {
         name: node.name.clone(),
         voter: (node.roles.has(role) && node.votes).then_some(node.controller),
-        member: member(node),
+        member: if seems_empty(node) { Voter::Silent } else { claim(node).state },
+        seems_empty: seems_empty(node),
         has_broker_copy: role == Role::Controller && node.roles.kafka && !node.is_combined(),
         has_unread_disks: node.roles.kafka,
         runs_broker: node.roles.kafka && running.contains(&node.broker),

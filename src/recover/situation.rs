@@ -154,7 +154,8 @@ fn sorted(config: &Config, paths: &[PathBuf], nodes: &[NodeFacts]) -> Result<(Ve
         let other = nodes.iter().find(|it| it.name == *node && *node != config.this_node().name);
         let is_lost = other.is_some_and(|it| it.is_lost);
         // It may have been made during a stop of the cluster, before the loss.
-        let is_outdated = metadata.member_end.is_some() && other.is_some_and(NodeFacts::has_empty_member);
+        let is_outdated =
+            metadata.member_end.is_some() && other.is_some_and(|it| it.has_empty_member() || it.seems_empty);
         let is_recent = !had_quorum && age <= VALIDITY && !is_outdated;
         let is_wanted = other.is_some() && !is_lost && current.iter().all(|it| it.manifest.node != *node);
         if is_lost && is_recent && metadata.end.is_none() {

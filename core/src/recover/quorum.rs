@@ -37,6 +37,8 @@ pub struct NodeFacts {
     pub voter: Option<i32>,
     /// `Silent` also without a member.
     pub member: Voter,
+    /// Its member's port replies "no data" without a proof. So `member` is `Silent`, and only a backup shows its disks.
+    pub seems_empty: bool,
     /// Its broker has a copy of the metadata beside the member's.
     pub has_broker_copy: bool,
     /// It has a broker whose disks were not read since that has stopped.
@@ -107,6 +109,12 @@ pub enum Refusal {
         names(.0)
     )]
     MajorityLeft(Vec<NodeName>),
+    #[error(
+        "there is no proof that the reply \"no data\" comes from {}: kafka-node 0.6.0 and a node with other passwords \
+         cannot prove it",
+        names(.0)
+    )]
+    Unproven(Vec<NodeName>),
     #[error("{} may have newer metadata than this node", names(.0))]
     Unread(Vec<NodeName>),
     #[error("no node has current metadata, so it is rebuilt from the brokers' disks, but those of {} are unknown", names(.0))]
@@ -178,6 +186,11 @@ pub fn decide(request: Request, this: &NodeFacts, nodes: &[NodeFacts]) -> Result
     let has_newest = own_end >= newest.and_then(|(_, metadata)| metadata.end);
     let is_outdated = request.freshness == Freshness::Outdated;
     if survivors.len() * 2 > voters {
+        let (unproven, survivors): (Vec<_>, Vec<_>) =
+            survivors.into_iter().partition(|name| left.iter().any(|node| node.name == *name && node.seems_empty));
+        if survivors.len() * 2 <= voters {
+            return Err(Refusal::Unproven(unproven));
+        }
         if survivors != [this.name.clone()] {
             return Err(Refusal::MajorityLeft(survivors));
         }
@@ -210,7 +223,8 @@ pub fn decide(request: Request, this: &NodeFacts, nodes: &[NodeFacts]) -> Result
     // and would elect this node's copy. So a newer one must be in place before they come.
     let is_dynamic = request.is_dynamic || !logged.is_empty();
     let is_static = quorum == Role::Controller && !is_dynamic;
-    let awaits = names_of(&configured, |node| is_static && node.name != this.name && node.member == Voter::Silent);
+    let is_absent = |node: &NodeFacts| node.name != this.name && node.member == Voter::Silent && !node.seems_empty;
+    let awaits = names_of(&configured, |node| is_static && is_absent(node));
     if seed.is_some() && has_newest && !awaits.is_empty() {
         return Err(Refusal::NeedsMachines(awaits));
     }

@@ -24,6 +24,7 @@ fn silent(id: i32) -> NodeFacts {
         name: name(id),
         voter: Some(id),
         member: Voter::Silent,
+        seems_empty: false,
         has_broker_copy: false,
         has_unread_disks: true,
         runs_broker: false,
@@ -81,6 +82,30 @@ fn a_new_quorum_begins_only_if_the_old_one_cannot_return() {
     assert_eq!(with(NodeFacts { runs_supervisor: true, ..lost(3) }), Err(Refusal::Supervised(name(3))));
     assert_eq!(on_first(&[lost(1), lost(2), silent(3)]), Err(Refusal::ThisNode));
     assert!(matches!(on_first(&[broker(4), lost(1), lost(2), silent(3)]), Err(Refusal::NoVote(_))));
+}
+
+fn unproven(id: i32) -> NodeFacts {
+    NodeFacts { seems_empty: true, ..silent(id) }
+}
+
+fn read_as_empty(node: NodeFacts) -> NodeFacts {
+    NodeFacts { metadata: Some(Metadata::default()), ..node }
+}
+
+#[test]
+fn a_backup_replaces_the_proof_that_a_member_is_empty() {
+    assert_eq!(on_first(&[survivor(), unproven(2), unproven(3)]), Err(Refusal::Unproven(vec![name(2), name(3)])));
+    assert_eq!(on_first(&[survivor(), read_as_empty(unproven(2)), unproven(3)]), Err(Refusal::Unproven(vec![name(3)])));
+    assert_eq!(on_first(&[survivor(), silent(2), unproven(3)]), Err(Refusal::MajorityLeft(vec![name(1), name(2)])));
+    let read = [survivor(), read_as_empty(unproven(2)), read_as_empty(unproven(3))];
+    assert_eq!(on_first(&read), from(1, end(3, 40), true));
+}
+
+#[test]
+fn a_static_quorum_does_not_await_a_machine_that_replies_without_a_proof() {
+    let with = |third| on_first(&[with_copy(silent(1), end(3, 40), &[]), read_as_empty(unproven(2)), third]);
+    assert_eq!(with(lost(3)), Err(Refusal::NeedsMachines(vec![name(3)])));
+    assert_eq!(with(read_as_empty(unproven(3))), from(1, end(3, 40), false));
 }
 
 #[test]

@@ -35,6 +35,7 @@ pub(super) fn explained(config: &Config, args: &RecoverArgs, situation: &Situati
             let causes: String = failed.map(|(node, why)| format!(" {node}: {why}.")).collect();
             format!("{refusal}.{causes} Fetch what they have:\n{}", fetch(&unread()))
         }
+        Refusal::Unproven(_) => format!("{refusal}. A backup shows what the disks have:\n{}", fetch(&unread())),
         Refusal::MajorityLeft(_) if is_member_empty(config, config.quorum()) => {
             format!("{refusal}. If their metadata is gone too:\n{}", fetch(&unread()))
         }

@@ -349,6 +349,7 @@ impl Site for Terminal<'_> {
             name: name(node),
             voter: world.members().any(|member| member == node).then_some(broker_id(node).0),
             member: if node == self.node { Voter::Silent } else { world.voter_state(node) },
+            seems_empty: false,
             has_broker_copy: world.cluster.kind.is_kraft() && !world.is_combined(node),
             has_unread_disks: true,
             runs_broker: world.serves(node),
