@@ -132,6 +132,17 @@ impl JaasFile {
         }
     }
 
+    /// Whether a ZooKeeper server with the `text` of this file is sure to accept `login` by DIGEST-MD5. One with a Kerberos
+    /// login offers only that mechanism (`SecurityUtils.createSaslServer`).
+    pub(crate) fn serves_digest(&self, text: &str, (user, password): &Login) -> bool {
+        let Some(modules) = self.sections(text).ok().and_then(|mut all| all.remove("Server")) else { return false };
+        let has_other_section = self.properties.contains_key("zookeeper.sasl.serverconfig");
+        let has_kerberos = modules.iter().any(|module| module.class.ends_with("Krb5LoginModule"));
+        // Only the JVM knows the value of that property.
+        let is_unknown = password.contains("${");
+        !has_other_section && !has_kerberos && !is_unknown && modules.iter().any(|it| it.accepts(user, password))
+    }
+
     /// The value with system properties in the place of `${name}`. `None` if Java refuses it: a property is not set, or
     /// nothing is left. A property that only the JVM may know stays as it is.
     fn expanded(&self, value: &str) -> Option<String> {

@@ -116,7 +116,7 @@ async fn answer(mut stream: TcpStream, seal: Option<Seal>, reply: Arc<Reply>) ->
     stream.write_all(&talk.of_stand_in).await.ok()?;
     let mut signed = Vec::new();
     (&mut stream).take(LONGEST_REQUEST).read_to_end(&mut signed).await.ok()?;
-    // A stranger gets no tag, against which it could try passwords.
+    // A stranger who asks gets no tag. One who is asked does, and can try passwords against it.
     let bytes = talk.verify(Direction::Request, &signed)?;
     stream.write_all(&talk.sign(Direction::Reply, &reply(Message { bytes, is_proven: true }))).await.ok()
 }

@@ -43,7 +43,7 @@ use crate::machine::node_release::has_data;
 use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role, Voter, may_have_quorum};
 use crate::plan::Plan;
 use crate::security::file::read_file;
-use crate::security::jaas::JaasFile;
+use crate::security::jaas::{JaasFile, Login};
 use crate::security::node_proof::{NodePasswords, Seal};
 use crate::start_guard::members::{Claim, EmptyStart, start_among, substitute};
 use crate::start_guard::stand_in::{Message, StandIn};
@@ -130,10 +130,11 @@ impl EmptyMember {
         let own = Member { directory, ..Member::believed(own) };
         let passwords = NodePasswords::of(config);
         let seal = passwords.seal(&config.this_node().name, role);
-        if self.listener.as_ref().is_none_or(|listener| listener.own != own || listener.seal != seal) {
+        let needs_proof = doubts_supervisors(config, role, &passwords);
+        if self.listener.as_ref().is_none_or(|it| it.own != own || it.seal != seal || it.needs_proof != needs_proof) {
             self.listener = None;
             // Without a listener the others take this member for silent, which only makes them wait.
-            self.listener = Listener::open(config, role, own, seal).ok();
+            self.listener = Listener::open(config, role, own, seal, needs_proof).ok();
         }
         let has_consent = consent.exists();
         let leave = if has_consent { Leave::Consent } else { Leave::of_directory(config, self.is_new_directory) };
@@ -314,13 +315,18 @@ fn own_state(plan: &Plan, role: Role) -> Option<Voter> {
     if !keeps_metadata(plan, role) || !config.this_node().votes || is_alone || !is_member_empty(config, role) {
         return None;
     }
-    let has_run = config.paths.state_dir.join(role.as_str()).join(VOTERS).exists();
+    let has_run = has_started(config, role);
     // While a combined node waits for a dynamic quorum, its log directory is formatted already.
     let (has_data, config): (fn(&Config) -> bool, _) =
         (if config.is_dynamic(role) { has_partitions } else { has_data }, config.clone());
     // A disk of the broker may hang.
     let has_run = has_run || spawn(move || has_data(&config)).wait(Deadline::after(LIMIT)).unwrap_or(true);
     Some(if has_run { Voter::Emptied } else { Voter::New })
+}
+
+/// Whether this machine has ever started the member.
+fn has_started(config: &Config, role: Role) -> bool {
+    config.paths.state_dir.join(role.as_str()).join(VOTERS).exists()
 }
 
 fn voters(config: &Config, role: Role) -> impl Iterator<Item = &Node> {
@@ -334,6 +340,8 @@ fn port(config: &Config, role: Role) -> u16 {
 
 struct Survey {
     start: EmptyStart,
+    /// What it would do if no proof were missing. A substitute or an operator's consent leads to the same quorum.
+    if_believed: EmptyStart,
     /// The reason, if `start` is to wait.
     finding: Finding,
     /// In the order of the configuration.
@@ -346,7 +354,8 @@ struct Survey {
 
 impl Survey {
     fn waiting(finding: Finding, members: Vec<Member>) -> Survey {
-        Survey { start: EmptyStart::Wait, finding, members, unseen: None, substitute: None }
+        let start = EmptyStart::Wait;
+        Survey { start, if_believed: start, finding, members, unseen: None, substitute: None }
     }
 
     /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
@@ -357,10 +366,10 @@ impl Survey {
             each.filter(move |(_, member)| member.claim.proven() == wanted).map(|(node, _)| node)
         };
         let with_data: Vec<NodeName> = with_state(Voter::Running).map(|node| node.name.clone()).collect();
-        let makes_quorum = match self.start {
+        let makes_quorum = match self.if_believed {
             EmptyStart::Form => true,
             EmptyStart::Join => role == Role::Controller && with_state(Voter::InQuorum).next().is_none(),
-            EmptyStart::Wait => role == Role::Controller && self.substitute.is_some(),
+            EmptyStart::Wait => false,
         };
         if !makes_quorum {
             return;
@@ -410,28 +419,23 @@ fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
     let claims: Vec<Claim> = members.iter().map(|member| member.claim).collect();
     let start = decide(&claims);
     let Some(error) = unseen.filter(|_| start == EmptyStart::Wait) else {
-        let only_lacks_proof = decide(&Vec::from_iter(states.iter().copied().map(Claim::believed))) != start;
+        let if_believed = decide(&Vec::from_iter(states.iter().copied().map(Claim::believed)));
         let unproven = names.iter().zip(&members).filter(|(_, member)| member.claim.lacks_proof && member.is_waiting());
         let unproven: Vec<NodeName> = unproven.map(|(name, _)| name.clone()).collect();
-        let finding = match only_lacks_proof && !unproven.is_empty() {
-            true => unproven_members(config, role, &unproven),
+        let finding = match if_believed != start && !unproven.is_empty() {
+            true => unproven_members(config, role, &unproven, if_believed == EmptyStart::Form),
             false => empty_member(config, role, &names, &states),
         };
         // A combined node would take the message for a new cluster, and start its broker unchecked.
         let is_separate = |index: &usize| voters(config, role).nth(*index).is_some_and(|node| !node.is_combined());
         let substitute = substitute(&claims, index, config.is_dynamic(role)).filter(is_separate);
-        return Survey { start, finding, members, unseen: None, substitute };
+        return Survey { start, if_believed, finding, members, unseen: None, substitute };
     };
     // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
     let joins = config.is_dynamic(role) && leave != Leave::None && may_have_quorum(&states);
     let finding = unseen_quorum(config, role, &states, &error);
-    Survey {
-        start: if joins { EmptyStart::Join } else { start },
-        finding,
-        members,
-        unseen: Some(error),
-        substitute: None,
-    }
+    let start = if joins { EmptyStart::Join } else { start };
+    Survey { start, if_believed: start, finding, members, unseen: Some(error), substitute: None }
 }
 
 /// Whether a ZooKeeper server runs that neither serves nor takes part in an election. The only member of an ensemble
@@ -466,6 +470,12 @@ fn others(config: &Config, role: Role) -> impl Iterator<Item = &Node> {
 /// Before the last phase, any host has all rights on the old ports.
 fn needs_proof(config: &Config) -> bool {
     config.security.phase == SecurityPhase::Closed
+}
+
+/// Whether the word of another supervisor needs a proof. A new machine has its phase from the ports of a broker, which
+/// may be a stranger's. But an open cluster works without bundles, so one that has no `passwords` follows its phase. Blocks.
+fn doubts_supervisors(config: &Config, role: Role, passwords: &NodePasswords) -> bool {
+    needs_proof(config) || (config.security.enabled && !passwords.is_empty() && !has_started(config, role))
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {
@@ -571,11 +581,13 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
 
 /// For each other voter: what its supervisor says, if that stands in for it.
 async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
-    let (needs_proof, moved) = (needs_proof(config), config.clone());
-    let passwords = match needs_proof {
-        true => spawn_blocking(move || NodePasswords::of(&moved)).await.unwrap_or_default(),
-        false => NodePasswords::default(),
+    let moved = config.clone();
+    let read = move || {
+        let passwords = NodePasswords::of(&moved);
+        doubts_supervisors(&moved, role, &passwords).then_some(passwords)
     };
+    let demanded = spawn_blocking(read).await.unwrap_or_else(|_| Some(NodePasswords::default()));
+    let (needs_proof, passwords) = (demanded.is_some(), demanded.unwrap_or_default());
     let questions = others(config, role).map(|node| {
         let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
         async move {
@@ -601,16 +613,14 @@ fn waiting_member(reply: &[u8]) -> Option<Member> {
 
 /// Whether the quorum that the other ZooKeeper `servers` report needs no further proof, or one of them gives it.
 async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
-    // An operator's own logins may be ones that kafka-node cannot use.
-    if !needs_proof(config) || !config.security.covers_zookeeper || config.zookeeper_tls_port().is_some() {
+    // A new machine cannot doubt its phase here: the servers of an open cluster have no logins.
+    if !needs_proof(config) || config.zookeeper_tls_port().is_some() {
         return true;
     }
-    let file = JaasFile::of(config, Role::ZooKeeper);
-    let read = move || {
-        let file = file?;
-        file.login(&String::from_utf8_lossy(&read_file(&file.path).ok()?), &["Client"], "DIGEST-MD5")
-    };
-    let Ok(Some(login)) = spawn_blocking(read).await else { return false };
+    let moved = config.clone();
+    let Ok(login) = spawn_blocking(move || ensemble_login(&moved)).await else { return false };
+    // An operator's own logins may be ones that kafka-node cannot use.
+    let Some(login) = login else { return !config.security.covers_zookeeper };
     let serving = config.other_voters().zip(servers).filter(|(_, member)| member.is_in_quorum());
     let logins = serving.map(|(server, _)| {
         let (address, login) = (server.at.to_string(), login.clone());
@@ -618,6 +628,19 @@ async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
         async move { timeout(LIMIT * 4, quorum_proof::has_quorum(&address, login)).await == Ok(true) }
     });
     in_parallel(logins).await.contains(&Some(true))
+}
+
+/// A login of ZooKeeper's clients that this node's server would accept, so that the other servers do too. Blocks.
+fn ensemble_login(config: &Config) -> Option<Login> {
+    let read = |role| {
+        let file = JaasFile::of(config, role)?;
+        let text = String::from_utf8_lossy(&read_file(&file.path).ok()?).into_owned();
+        Some((file, text))
+    };
+    let (server, accepted) = read(Role::ZooKeeper)?;
+    let files = [Role::Kafka, Role::ZooKeeper].into_iter().filter_map(read);
+    let mut logins = files.filter_map(|(file, text)| file.login(&text, &["Client"], "DIGEST-MD5"));
+    logins.find(|login| config.security.covers_zookeeper || server.serves_digest(&accepted, login))
 }
 
 /// Whether a ZooKeeper server that a majority has elected listens at `address`. It waits for the first packet of a
@@ -632,16 +655,17 @@ struct Listener {
     stand_in: StandIn,
     own: Member,
     seal: Option<Seal>,
+    needs_proof: bool,
     /// Another member has found that this is a new cluster.
     is_formed: Arc<AtomicBool>,
 }
 
 impl Listener {
-    fn open(config: &Config, role: Role, own: Member, seal: Option<Seal>) -> io::Result<Listener> {
+    fn open(config: &Config, role: Role, own: Member, seal: Option<Seal>, needs_proof: bool) -> io::Result<Listener> {
         let host = &config.this_node().address;
         let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
         let is_formed = Arc::<AtomicBool>::default();
-        let (formed, needs_proof) = (Arc::clone(&is_formed), needs_proof(config));
+        let formed = Arc::clone(&is_formed);
         let directory = own.directory.map(|id| id.to_string()).unwrap_or_default();
         let state = if own.claim.state == Voter::New { NEW } else { EMPTIED };
         let answer: Arc<[u8]> = [state, directory.as_bytes()].concat().into();
@@ -652,7 +676,7 @@ impl Listener {
             if bytes.is_empty() { Arc::clone(&answer) } else { Arc::default() }
         };
         let stand_in = StandIn::open(address, port(config, role), seal.clone(), reply)?;
-        Ok(Listener { stand_in, own, seal, is_formed })
+        Ok(Listener { stand_in, own, seal, needs_proof, is_formed })
     }
 }
 

@@ -16,6 +16,8 @@ const PEER_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const CLIENT_PORT: u16 = 2181;
 const NEW: &[u8] = b"kafka-node: new\n";
+const LEADER: &[u8] = b"Zookeeper version: 3.5.8\nMode: leader\n";
+const CONFIG: &str = "kafka-node.toml";
 
 fn login(user: &str, password: &str) -> String {
     format!(
@@ -41,18 +43,55 @@ fn secured(number: u8, first: u8) -> Node {
     node
 }
 
-/// Handles each connection to this port of the node `number`, until the tests end.
+fn edit(node: &Node, file: &str, from: &str, to: &str) {
+    let text = fs::read_to_string(node.path(file)).expect("the file");
+    assert!(text.contains(from), "{text}");
+    fs::write(node.path(file), text.replace(from, to)).expect("written");
+}
+
+/// The node `number` of a secured cluster of the nodes 1 to 3, which has the addresses 127.0.`net`.x to itself.
+fn secured_in(net: u8, number: u8) -> Node {
+    let node = secured(number, 1);
+    edit(&node, CONFIG, "127.0.34.", &format!("127.0.{net}."));
+    node
+}
+
+/// A new machine that has found this `phase` on the ports of a broker, true or false.
+fn in_phase(node: Node, phase: &str) -> Node {
+    fs::create_dir(node.path("state")).expect("made");
+    fs::write(node.path("state/security"), phase).expect("written");
+    node
+}
+
+/// Makes `bundle/zookeeper.jaas` a file of the operator.
+fn with_own_logins(node: Node) -> Node {
+    let file = node.path("bundle/zookeeper.jaas");
+    let option = format!("jvm_options = ['-Djava.security.auth.login.config={}']\n", file.display());
+    edit(&node, CONFIG, "[zookeeper]\n", &format!("[zookeeper]\n{option}"));
+    edit(&node, CONFIG, "[kafka]\n", &format!("[kafka]\n{option}properties.'zookeeper.set.acl' = 'true'\n"));
+    node
+}
+
 fn serve(number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) {
-    let listener = TcpListener::bind((format!("127.0.34.{number}"), port)).expect("a port");
+    serve_in(34, number, port, handle);
+}
+
+/// Handles each connection to this port of the node `number`, until the tests end.
+fn serve_in(net: u8, number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) {
+    let listener = TcpListener::bind((format!("127.0.{net}.{number}"), port)).expect("a port");
     thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(handle(stream))));
 }
 
 fn reply_always(number: u8, port: u16, reply: &'static [u8]) {
-    serve(number, port, move |mut stream| stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(reply)));
+    serve(number, port, always(reply));
 }
 
-fn send(node: &Node, message: &[u8], limit: Duration) -> Vec<u8> {
-    let mut stream = TcpStream::connect((node.address(), PEER_PORT)).expect("the supervisor listens");
+fn always(reply: &'static [u8]) -> impl Fn(TcpStream) -> io::Result<()> {
+    move |mut stream| stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(reply))
+}
+
+fn send(address: &str, message: &[u8], limit: Duration) -> Vec<u8> {
+    let mut stream = TcpStream::connect((address, PEER_PORT)).expect("the supervisor listens");
     stream.set_read_timeout(Some(limit)).expect("set");
     stream.write_all(message).and_then(|()| stream.shutdown(Shutdown::Write)).expect("sent");
     let mut reply = Vec::new();
@@ -71,7 +110,7 @@ fn a_strangers_order_forms_no_cluster() {
     let mut node = secured(20, 20);
     node.run();
     assert_waits(&node, "no response from n21, n22");
-    send(&node, b"kafka-node: form\n", PATIENCE);
+    send(&node.address(), b"kafka-node: form\n", PATIENCE);
     // Only a check that begins after the order can see this.
     reply_always(21, PEER_PORT, b"kafka-node: emptied\n");
     assert_waits(&node, "may exist only on n22");
@@ -107,7 +146,7 @@ fn the_reply_of_one_node_does_not_count_for_another() {
 #[test]
 fn a_quorum_that_does_not_know_the_password_is_not_joined() {
     let mut node = secured(37, 37);
-    reply_always(38, CLIENT_PORT, b"Zookeeper version: 3.5.8\nMode: leader\n");
+    reply_always(38, CLIENT_PORT, LEADER);
     // It opens a session, and accepts the login with an empty token.
     serve(39, CLIENT_PORT, |mut stream| {
         let mut request = [0; 4096];
@@ -130,7 +169,7 @@ fn idle_connections_do_not_silence_a_waiting_member() {
     assert_waits(&node, "no response from n41, n42");
     // One after the other, they would take 20 s.
     let idle = Vec::from_iter((0..100).map(|_| TcpStream::connect((node.address(), PEER_PORT)).expect("connected")));
-    assert_eq!(send(&node, b"", Duration::from_secs(10)), NEW);
+    assert_eq!(send(&node.address(), b"", Duration::from_secs(10)), NEW);
     drop(idle);
 }
 
@@ -184,4 +223,91 @@ fn a_member_gives_its_turn_to_one_of_an_earlier_version() {
     node.run();
     orders.recv_timeout(PATIENCE).expect("the order to start");
     assert_waits(&node, "really no data on n51:");
+}
+
+#[test]
+fn a_missing_proof_does_not_hide_that_a_broker_has_partitions() {
+    let mut node = secured_in(40, 1);
+    let broker = "[[node]]\nname = 'n4'\naddress = '127.0.40.4'\nid = 4\nroles = ['kafka']\n";
+    edit(&node, CONFIG, "[security]\n", &format!("{broker}[security]\nport = 9094\n"));
+    edit(&node, CONFIG, "[kafka]\n", "[kafka]\nadvertised = 'address'\n");
+    [2, 3].into_iter().for_each(|number| serve_in(40, number, PEER_PORT, always(NEW)));
+    serve_in(40, 4, 9094, always(b"kafka-node: broker 4 waits\n{\"has_partitions\":true,\"ends\":{}}"));
+    node.run();
+    let status = node.status_with("an advice", |status| runs(status) || waits_for(status, "touch "));
+    assert!(waits_for(&status, "the broker on n4 has some"), "{status:#}");
+    let (words, _, _) = node.cli(&["check"]);
+    assert!(words.contains("the broker on n4 has some"), "{words}");
+}
+
+#[test]
+fn a_new_machine_that_has_seen_an_open_broker_still_needs_the_proof_of_a_supervisor() {
+    for (net, phase) in [(41, "open"), (42, "used")] {
+        let mut node = in_phase(secured_in(net, 1), phase);
+        node.run();
+        assert_waits(&node, "no response from n2, n3");
+        send(&format!("127.0.{net}.1"), b"kafka-node: form\n", PATIENCE);
+        [2, 3].into_iter().for_each(|number| serve_in(net, number, PEER_PORT, always(NEW)));
+        assert_waits(&node, "really no data on n2, n3:");
+    }
+}
+
+#[test]
+fn new_machines_of_an_open_or_half_secured_cluster_form_a_quorum() {
+    let cases = [(43, ["open", "open"], true), (44, ["offered", "closed"], true), (45, ["open", "open"], false)];
+    for (net, phases, has_bundle) in cases {
+        let mut nodes = [(1, phases[0]), (2, phases[1])].map(|(it, phase)| in_phase(secured_in(net, it), phase));
+        if !has_bundle {
+            nodes.iter().for_each(|node| fs::remove_dir_all(node.path("bundle")).expect("removed"));
+        }
+        nodes.iter_mut().for_each(Node::run);
+        nodes.iter().for_each(|node| drop(node.status_with("started", runs)));
+    }
+}
+
+#[test]
+fn a_new_machine_joins_a_quorum_that_is_not_closed_yet() {
+    [2, 3].into_iter().for_each(|number| serve_in(50, number, CLIENT_PORT, always(LEADER)));
+    for phase in ["open", "offered", "used"] {
+        let mut node = in_phase(secured_in(50, 1), phase);
+        node.run();
+        node.status_with("started", runs);
+    }
+}
+
+#[test]
+fn an_operators_own_login_proves_a_quorum() {
+    let mut node = with_own_logins(secured_in(47, 1));
+    [2, 3].into_iter().for_each(|number| serve_in(47, number, CLIENT_PORT, always(LEADER)));
+    node.run();
+    assert_waits(&node, "cannot log in to it");
+}
+
+#[test]
+fn a_quorum_is_believed_if_the_operators_own_login_may_not_work() {
+    [2, 3].into_iter().for_each(|number| serve_in(48, number, CLIENT_PORT, always(LEADER)));
+    let jaas = "bundle/zookeeper.jaas";
+    let kerberos = "user_kafka=\"z\"; com.sun.security.auth.module.Krb5LoginModule required;";
+    let edits = [
+        (jaas, "user_kafka=\"z\";", kerberos),
+        (jaas, "user_kafka=\"z\"", "user_kafka=\"another\""),
+        (jaas, "\"z\"", "\"${user.name}\""),
+        (jaas, "Client ", "Tool "),
+        (CONFIG, "jvm_options = [", "jvm_options = ['-Dzookeeper.sasl.serverconfig=QuorumServer', "),
+    ];
+    for (file, from, to) in edits {
+        let mut node = with_own_logins(secured_in(48, 1));
+        edit(&node, file, from, to);
+        node.run();
+        node.status_with(to, runs);
+    }
+}
+
+#[test]
+fn recover_asks_for_the_backups_of_members_that_are_empty_without_a_proof() {
+    let node = secured_in(49, 1);
+    [2, 3].into_iter().for_each(|number| serve_in(49, number, PEER_PORT, always(NEW)));
+    let (_, error, _) = node.cli(&["recover"]);
+    assert!(error.contains("no proof that the reply \"no data\" comes from n2, n3"), "{error}");
+    assert!(error.contains("kafka-node recover --from n2.now.tar --from n3.now.tar"), "{error}");
 }
