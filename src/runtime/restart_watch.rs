@@ -20,7 +20,7 @@ use crate::logs::lock;
 use crate::machine::background::{Pending, Worker};
 use crate::machine::deadline::Deadline;
 use crate::model::{Role, Shortage};
-use crate::plan::Plan;
+use crate::plan::{Plan, ServiceSpec};
 use crate::preflight::{Examiner, Occasion, examine};
 
 use super::child::ask_in_child;
@@ -131,7 +131,10 @@ fn of_running(warnings: &Mutex<BTreeMap<Role, Shortage>>, runs: impl Fn(Role) ->
 /// Blocks.
 fn warning_about(jvm: &Jvm, verdicts: &mut BTreeMap<Role, Verdict>) -> Option<Shortage> {
     let (cause, remedy) = match renewed(&jvm.plan, jvm.role) {
-        Err(gone) => (gone.to_string(), gone.remedy()),
+        Err(gone) => {
+            verdicts.remove(&jvm.role);
+            (gone.to_string(), gone.remedy())
+        }
         Ok(plan) => {
             let refusal = refusal(jvm, &plan, verdicts)?;
             let remedy = match refusal.remedy.is_empty() {
@@ -157,18 +160,25 @@ fn refusal(jvm: &Jvm, plan: &Plan, verdicts: &mut BTreeMap<Role, Verdict>) -> Op
     let state = match verdicts.remove(&jvm.role).filter(|last| last.pid == jvm.pid) {
         None if are_those_of_start() => State::Accepted,
         Some(last) if last.files == files => match last.state {
-            State::Changed { due } | State::Refused { due, .. } if due.is_over() => judge(plan),
+            State::Changed { due } | State::Refused { due, .. } if due.is_over() => judge(plan, service),
             state => state,
         },
-        Some(_) | None => State::Changed { due: Deadline::after(SETTLE) },
+        Some(_) | None => {
+            // The stores are judged for the whole node, so this change may be the repair for another JVM too.
+            let refused = verdicts.values_mut().filter(|other| matches!(other.state, State::Refused { .. }));
+            refused.for_each(|other| other.state = State::Changed { due: Deadline::after(SETTLE) });
+            State::Changed { due: Deadline::after(SETTLE) }
+        }
     };
     let refusal = if let State::Refused { finding, .. } = &state { Some(Finding::clone(finding)) } else { None };
     verdicts.insert(jvm.role, Verdict { pid: jvm.pid, files, state });
     refusal
 }
 
-fn judge(plan: &Plan) -> State {
-    let findings = examine(plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
+/// Only the jars of `service` were looked for again, so `plan` says nothing about the other JVM.
+fn judge(plan: &Plan, service: &ServiceSpec) -> State {
+    let plan = Plan { services: vec![service.clone()], ..plan.clone() };
+    let findings = examine(&plan, Occasion::Crash, &Examiner::in_service(ask_in_child, Vec::new()));
     match findings.into_iter().find(|finding| finding.weight == Weight::Refuse) {
         Some(finding) => State::Refused { finding: Box::new(finding), due: Deadline::after(REFUSAL_LASTS) },
         None => State::Accepted,
