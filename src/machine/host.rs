@@ -387,8 +387,8 @@ pub(crate) fn become_owner_with(directory: &Path, more_groups: &[String]) -> io:
     if owner.is_root() {
         return Ok(());
     }
-    let (name, primary) = User::from_uid(owner)?.map_or((String::new(), group), |user| (user.name, user.gid));
-    let mut groups = getgrouplist(&CString::new(name)?, primary)?;
+    let name = User::from_uid(owner)?.map(|user| user.name).unwrap_or_default();
+    let mut groups = getgrouplist(&CString::new(name)?, group)?;
     groups.extend(more_groups.iter().filter_map(|name| gid_of(name)));
     setgroups(&groups)?;
     setgid(group)?;
