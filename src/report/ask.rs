@@ -17,7 +17,7 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, BufRead, Read, Write};
-use std::os::unix::fs::{PermissionsExt, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -187,8 +187,9 @@ impl Control {
             let socket = UnixSocket::new_stream()?;
             socket.bind(&path)?;
             // No client can connect before `listen`, whatever the umask and the directory have given the file.
-            lchown(&path, None, Some(nix::unistd::getegid().as_raw()))?;
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
+            // A directory with the set-group-id bit gives it another group, and the unit forbids chown.
+            let has_own_group = fs::metadata(&path)?.gid() == nix::unistd::getegid().as_raw();
+            fs::set_permissions(&path, fs::Permissions::from_mode(if has_own_group { 0o660 } else { 0o600 }))?;
             socket.listen(BACKLOG)
         };
         let what = format!("create the control socket {}", path.display());
