@@ -2,6 +2,7 @@
 //! for all nodes, a clean stop.
 
 use std::fs;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
@@ -30,18 +31,17 @@ fn bed(net: &str) -> Bed {
     bed
 }
 
-/// Does what `kafka-server-stop.sh` does. The JVM is suspended in its shutdown, so that it cannot exit before it is fenced.
+/// Does what `kafka-server-stop.sh` does. The JVM is suspended once its port is closed, so that it cannot exit before
+/// it is fenced.
 fn stop_from_outside(bed: &Bed, n: usize) {
     let old = pid_of(&bed.status(n), "kafka");
     let pid = old.and_then(|pid| u32::try_from(pid).ok()).expect("a broker runs");
-    let shuts_down = || {
-        let mut threads = fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
-        threads.any(|it| fs::read(it.path().join("comm")).is_ok_and(|name| name.starts_with(b"kafka-shutdown")))
-    };
+    let config = bed.load(n).expect("a configuration");
+    let listener = config.this_node().client_listener().expect("a listener").bind.on_this_machine().to_string();
     let begun = Instant::now();
     signal(pid, Signal::SIGTERM);
-    while !shuts_down() {
-        assert!(begun.elapsed() < STOP, "no shutdown hook\n{}", bed.story(n));
+    while TcpStream::connect(&listener).is_ok() {
+        assert!(begun.elapsed() < STOP, "the port stays open\n{}", bed.story(n));
         std::thread::sleep(Duration::from_millis(5));
     }
     signal(pid, Signal::SIGSTOP);
