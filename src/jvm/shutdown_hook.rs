@@ -25,6 +25,8 @@ use crate::plan::shutdown::stops_unannounced;
 const HOOK: &[u8] = b"kafka-shutdown-";
 /// Time between two looks at the number of threads. On average, writes wait half of it.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// Once a second, a look also lists the threads.
+const LOOKS_PER_LISTING: u8 = 5;
 /// A broker closes its port within milliseconds, unless it is paused or starved.
 const CLOSE_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -43,16 +45,21 @@ pub(super) async fn begins_unannounced(spec: &ServiceSpec, pid: i32) {
     }
 }
 
-/// The link count of `threads` follows their number, so a look at rest is one system call. The names are read twice
+/// The link count of `threads` follows their number, so most looks are one system call. The names are read twice
 /// after each change, because a thread gets its name a moment after its start.
 async fn hook_runs(threads: &Path) {
-    let mut before = [None; 2];
-    loop {
-        let count = fs::metadata(threads).ok().map(|it| it.nlink());
-        if before != [count; 2] && has_hook(threads) {
+    let (mut before, mut sum_of_ids) = ([None; 2], 0);
+    for look in (0..LOOKS_PER_LISTING).cycle() {
+        // A shutdown starts some threads and ends others, so their number may be the same again.
+        if look == 0 {
+            let ids = fs::read_dir(threads).into_iter().flatten().flatten();
+            sum_of_ids = ids.filter_map(|it| it.file_name().to_str()?.parse::<u64>().ok()).sum();
+        }
+        let seen = fs::metadata(threads).ok().map(|it| (it.nlink(), sum_of_ids));
+        if before != [seen; 2] && has_hook(threads) {
             return;
         }
-        before = [before[1], count];
+        before = [before[1], seen];
         sleep(LOOK_INTERVAL).await;
     }
 }
@@ -60,4 +67,24 @@ async fn hook_runs(threads: &Path) {
 fn has_hook(threads: &Path) -> bool {
     let mut each = fs::read_dir(threads).into_iter().flatten().flatten();
     each.any(|thread| fs::read(thread.path().join("comm")).is_ok_and(|name| name.starts_with(HOOK)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_hook_is_found_although_another_thread_has_ended_in_its_place() {
+        let threads = tempfile::tempdir().expect("a directory");
+        let [ended, hook] = ["11", "12"].map(|id| threads.path().join(id));
+        fs::create_dir(&ended).and_then(|()| fs::write(ended.join("comm"), "data-plane-kafk\n")).expect("a thread");
+        let mut found = pin!(hook_runs(threads.path()));
+        assert!(timeout(LOOK_INTERVAL * 3, &mut found).await.is_err(), "there is no hook yet");
+        fs::write(ended.join("comm"), HOOK).and_then(|()| fs::rename(&ended, hook)).expect("replaced");
+        timeout(Duration::from_secs(60), found).await.expect("the hook is found");
+    }
 }
