@@ -107,7 +107,7 @@ pub fn unjudged(plan: &Plan, role: Role, reason: &str) -> Finding {
 
 fn release(plan: &Plan, role: Role) -> String {
     let install = &plan.facts.kafka;
-    let install = install.bridge.as_deref().filter(|_| role != Role::Kafka).unwrap_or(install);
+    let install = install.bridge_of(role).unwrap_or(install);
     let (name, version) =
         if role == Role::ZooKeeper { ("ZooKeeper", &install.zookeeper) } else { ("Kafka", &install.kafka) };
     version.as_ref().map_or(name.to_owned(), |version| format!("{name} {version}"))

@@ -105,7 +105,7 @@ fn service(
     budget: &MemoryBudget,
 ) -> ServiceSpec {
     // During a migration, ZooKeeper and the controller may run another release than the broker: the bridge release.
-    let bridge = facts.kafka.bridge.as_deref().filter(|_| role != Role::Kafka);
+    let bridge = facts.kafka.bridge_of(role);
     let facts = &HostFacts { kafka: bridge.unwrap_or(&facts.kafka).clone(), ..facts.clone() };
     let directory = config.paths.state_dir.join(role.as_str());
     let runtime_dir = &config.paths.runtime_dir;

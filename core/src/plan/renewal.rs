@@ -47,8 +47,7 @@ pub struct Jars {
 
 impl Jars {
     pub fn of(install: &KafkaInstall, role: Role) -> Jars {
-        let bridge = install.bridge.as_deref().filter(|_| role != Role::Kafka);
-        let install = bridge.unwrap_or(install);
+        let install = install.bridge_of(role).unwrap_or(install);
         let (version, directories) = match role {
             Role::ZooKeeper if install.zookeeper_jars.is_empty() => (&install.zookeeper, &install.jars),
             Role::ZooKeeper => (&install.zookeeper, &install.zookeeper_jars),

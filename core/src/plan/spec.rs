@@ -199,3 +199,10 @@ pub struct KafkaInstall {
     /// The release that the controller and ZooKeeper run during a migration to KRaft, if it differs from the broker's.
     pub bridge: Option<Box<KafkaInstall>>,
 }
+
+impl KafkaInstall {
+    /// The bridge release, if the JVM of `role` runs that instead of this one.
+    pub fn bridge_of(&self, role: Role) -> Option<&KafkaInstall> {
+        if role == Role::Kafka { None } else { self.bridge.as_deref() }
+    }
+}
