@@ -16,14 +16,16 @@ use crate::plan::{HostFacts, Plan, make};
 /// The plan with which the JVM of `role` would start now. Blocks, but while the planned programs exist it reads only
 /// directories that the JVM needs too.
 pub(crate) fn renewed(plan: &Arc<Plan>, role: Role) -> Result<Arc<Plan>, Gone> {
-    let (root, planned) = (HostRoot::machine(), &plan.facts);
+    let root = HostRoot::machine();
+    let planned = &plan.facts;
     let kafka = choose_jars(&planned.kafka, role, host::still_has, || {
         // In a plan, the directory that an upgrade has chosen has replaced `[kafka] home`.
         let written = planned.kafka.home.as_ref().and_then(|_| plan.config.origin.config().ok());
         let config = written.as_ref().unwrap_or(&plan.config);
         host::installed_now(config, planned.kafka.chosen.clone()).map_err(|error| error.to_string())
     })?;
-    let (config, release) = (&plan.config, kafka.kafka.as_deref());
+    let config = &plan.config;
+    let release = kafka.kafka.as_deref();
     let in_place = java::again(config, &planned.java, release);
     let java = choose_java(&planned.java, in_place, || java::find(config, &root, release))?;
     let facts = HostFacts { java, kafka, ..host::with_present_size(&root, planned) };

@@ -1,4 +1,4 @@
-//! Notices that a KRaft broker has begun to shut down, whoever has sent the signal. If its own controlled shutdown is
+//! Notices that a KRaft broker has begun to shut down, after a signal from any process. If its own controlled shutdown is
 //! off (`plan::shutdown`), it stays leader and in sync until it is fenced, so `run_task` reports this at once.
 //!
 //! The proof is the thread of Kafka's shutdown hook, which no log level hides. Java names its threads since 8u222; with

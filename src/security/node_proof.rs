@@ -73,7 +73,7 @@ impl NodePasswords {
         self.0.is_empty()
     }
 
-    /// For talks with the supervisor that stands in for `role` on `node`. `None` without a password.
+    /// For talks with the supervisor that listens in place of `role` on `node`. `None` without a password.
     pub(crate) fn seal(&self, node: &NodeName, role: Role) -> Option<Seal> {
         (!self.is_empty()).then(|| Seal { passwords: self.clone(), asked: format!("{role} on {node}") })
     }

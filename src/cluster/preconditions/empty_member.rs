@@ -579,7 +579,7 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
     (members, unseen)
 }
 
-/// For each other voter: what its supervisor says, if that stands in for it.
+/// For each other voter: what its supervisor says, if that listens on the voter's port.
 async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
     let moved = config.clone();
     let read = move || {
