@@ -3,7 +3,7 @@
 //! When a supervisor dies, everything in its memory is lost, including actions that it had not executed yet. The record
 //! on disk and the lines in the pipes remain. No process observes the exit of a JVM until the next supervisor starts.
 
-use kafka_node_core::model::{ExitStatus, Rng, Role, RunId, SessionId};
+use kafka_node_core::model::{ExitStatus, Modes, Rng, Role, RunId, SessionId};
 use kafka_node_core::supervisor::{Action, Event, FoundRuns, Liveness, Policy, Probe};
 
 use crate::clock::{MS, SEC, Time, to_duration};
@@ -70,6 +70,7 @@ impl World {
             slow_after: to_duration(SLOW_AFTER),
             fence_after: to_duration(FENCE_AFTER),
             stalled_after: to_duration(STALLED_AFTER),
+            modes: Modes::default(),
             budget: BUDGET,
             budget_period: to_duration(BUDGET_PERIOD),
             grace: to_duration(self.schedule.grace),

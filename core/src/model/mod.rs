@@ -24,6 +24,7 @@ macro_rules! words {
 }
 
 mod absence;
+mod automatic;
 mod change;
 pub mod checksum;
 mod cluster_state;
@@ -56,6 +57,7 @@ mod watchdog;
 mod wording;
 
 pub use absence::{Condition, DiskTrial, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
+pub use automatic::{ActionMode, Automatic, Budget, Description, Modes, Switch};
 pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::denial::List;
-use super::{Doubt, FencedBroker, HangKind, Role, SafetyMessage, Span};
+use super::{Automatic, Doubt, FencedBroker, HangKind, Role, SafetyMessage, Span};
 
 /// Who switched the watchdog off, why, and for how long. The times are RFC 3339.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +90,19 @@ pub enum Remedy {
 }
 
 impl Remedy {
+    pub fn action(&self) -> Automatic {
+        match self {
+            Remedy::Fence(FencedBroker::Crashed(_) | FencedBroker::ShutsDown(_)) => Automatic::FenceExited,
+            Remedy::Fence(FencedBroker::Hung(_) | FencedBroker::Stalled(_)) => Automatic::FenceSilent,
+            Remedy::Fence(FencedBroker::Unreachable(_)) => Automatic::FenceDeadMachine,
+            Remedy::TakeOut { .. } => Automatic::TakeOut,
+            Remedy::Restart { kind: HangKind::NoLeader { .. }, .. } => Automatic::UnblockElection,
+            Remedy::Restart { .. } => Automatic::RestartHung,
+            Remedy::ReplaceVoter => Automatic::ReplaceVoter,
+            Remedy::GoBack { .. } => Automatic::GoBack,
+        }
+    }
+
     pub fn intervention(&self) -> Intervention {
         match self {
             Remedy::Fence(_) | Remedy::TakeOut { .. } => Intervention::Fence,

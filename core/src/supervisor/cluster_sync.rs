@@ -13,8 +13,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome, SharedState,
-    StopCause,
+    Automatic, LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome,
+    SharedState, StopCause,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -97,7 +97,7 @@ impl Supervisor {
             [member, kafka, disk, taken_out].into_iter().flatten().collect::<Vec<_>>().join(", ")
         };
         // Without a session in the presence, no other node can fence this one.
-        let session = self.session().filter(|_| !self.watchdog.is_off());
+        let session = if self.acts(Automatic::FenceDeadMachine) { self.session() } else { None };
         let silent = self.machines.dead().into_iter().cloned().collect();
         Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, ..Presence::default() }
     }

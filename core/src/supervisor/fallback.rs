@@ -14,8 +14,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    Cure, ExitCause, HangKind, Intervention, Moment, Notice, PreflightOutcome, Remedy, Role, RollVerb, ServiceState,
-    SignalReason, Signature, WaitReason,
+    Automatic, Cure, ExitCause, HangKind, Intervention, Moment, Notice, PreflightOutcome, Remedy, Role, RollVerb,
+    ServiceState, SignalReason, Signature, WaitReason,
 };
 
 use super::event::Action;
@@ -254,7 +254,8 @@ impl Supervisor {
                 Fallback::Wanted { cause } => {
                     let cause = cause.clone();
                     let is_down = is_held || matches!(service.state, State::Backoff { .. });
-                    if let Some(why) = self.watchdog.restraint(now, Intervention::GoBack(role), &self.out.policy) {
+                    let budget = Intervention::GoBack(role);
+                    if let Some(why) = self.watchdog.restraint(now, Automatic::GoBack, budget, &self.out.policy) {
                         self.watchdog.withhold(&Remedy::GoBack { role, cause }, why, &mut self.out);
                     } else if is_down && self.leaving.stop().is_none() {
                         self.out.act(Action::UseSettings { role, failure: Some(cause.clone()) });
@@ -291,7 +292,7 @@ impl Supervisor {
                 continue;
             }
             let kind = HangKind::StartStalled { since: START_STALLS_AFTER };
-            if self.watchdog.restraint(now, Intervention::GoBack(role), &self.out.policy).is_none() {
+            if self.watchdog.restraint(now, Automatic::GoBack, Intervention::GoBack(role), &self.out.policy).is_none() {
                 service.terminate(now, SignalReason::Health(kind), START_STALLS_AFTER / 3, &mut self.out);
             } else if service.can_go_back() {
                 service.fallback = Fallback::Wanted { cause: kind.to_string() };

@@ -16,7 +16,9 @@ use std::time::Duration;
 
 use crate::config::{ClusterKind, Config};
 use crate::model::controllers::{QuorumSeen, ReplicaSeen};
-use crate::model::{FailoverOutcome, FencedBroker, Moment, NodeName, NotFencedReason, Notice, Remedy, Restraint, Role};
+use crate::model::{
+    Automatic, FailoverOutcome, FencedBroker, Moment, NodeName, NotFencedReason, Notice, Remedy, Restraint, Role,
+};
 
 use super::event::Probe;
 use super::node::Supervisor;
@@ -250,7 +252,7 @@ impl Supervisor {
             FailoverOutcome::Unsafe(denials) => return Err(NotFencedReason::NoFailover(denials)),
         }
         let whose = FencedBroker::Unreachable(node.clone());
-        if self.watchdog.is_off() {
+        if !self.acts(Automatic::FenceDeadMachine) {
             self.out.say(Notice::Withheld { remedy: Remedy::Fence(whose), why: Restraint::Off });
             return Ok(());
         }

@@ -15,8 +15,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    ChallengeOutcome, FencedBroker, MachineAnswer, Moment, NodeName, NotFencedReason, Notice, Remedy, Restraint, Role,
-    Witness,
+    Automatic, ChallengeOutcome, FencedBroker, MachineAnswer, Moment, NodeName, NotFencedReason, Notice, Remedy,
+    Restraint, Role, Witness,
 };
 
 use super::event::Probe;
@@ -268,7 +268,7 @@ impl Supervisor {
             return;
         }
         let published = witnesses.iter().find(|witness| witness.node == *node).and_then(|witness| witness.session);
-        if self.watchdog.is_off() {
+        if !self.watchdog.acts(Automatic::FenceDeadMachine, &self.out.policy) {
             let remedy = Remedy::Fence(FencedBroker::Unreachable(node.clone()));
             self.out.say(Notice::Withheld { remedy, why: Restraint::Off });
         } else if let Some(session) = published.filter(|session| *outage.session.get_or_insert(*session) == *session) {
@@ -334,7 +334,7 @@ impl Supervisor {
         let dead = found.filter(|index| self.is_within_budget(now, *index));
         if let Some(index) = std::mem::replace(&mut self.machines.dead, dead) {
             let (other, is_over) = (&mut self.machines.others[index], dead != Some(index));
-            if is_over || self.watchdog.is_off() {
+            if is_over || !self.watchdog.acts(Automatic::FenceDeadMachine, &self.out.policy) {
                 self.fencing.cancel(&FencedBroker::Unreachable(other.node.clone()), &mut self.out);
             }
             if let Some(outage) = other.outage.as_mut().filter(|_| is_over) {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use crate::config::{Config, Gate};
-use crate::model::{BrokerId, Moment, NodeName, ReadinessLevel, Role, Roles, RunId};
+use crate::config::{Config, Gate, ReserveSize, WriteBack};
+use crate::model::{Automatic, BrokerId, Modes, Moment, NodeName, ReadinessLevel, Role, Roles, RunId};
 
 use super::poll_timer::next_aligned;
 
@@ -40,6 +40,8 @@ pub struct Policy {
     pub fence_after: Duration,
     /// A disk that completes no write for this long is stalled.
     pub stalled_after: Duration,
+    /// The automatic actions that their own key has switched off.
+    pub modes: Modes,
     /// How often each kind of automatic action on a running JVM may happen within `budget_period`; at least 1.
     pub budget: u32,
     pub budget_period: Duration,
@@ -311,6 +313,7 @@ impl Policy {
             slow_after: config.watchdog.slow_after,
             fence_after: config.watchdog.fence_after,
             stalled_after: config.watchdog.stalled_after,
+            modes: modes(config),
             budget: config.watchdog.budget,
             budget_period: config.watchdog.budget_period,
             grace: config.stop.grace,
@@ -346,4 +349,21 @@ impl Policy {
     pub fn zookeeper_grace(&self) -> Duration {
         self.grace.min(ZOOKEEPER_GRACE)
     }
+}
+
+/// `[watchdog] enabled` is not among these keys: it is one of the watchdog's `Switches`.
+fn modes(config: &Config) -> Modes {
+    let keys = [
+        (Automatic::HoldStop, config.stop.gate == Gate::Never),
+        (Automatic::Brake, !config.disks.brake),
+        (Automatic::Reserve, config.disks.reserve == ReserveSize::Off),
+        (Automatic::WriteBack, config.disks.write_back == WriteBack::Off),
+    ];
+    let mut modes = Modes::default();
+    for (action, is_off) in keys {
+        if is_off {
+            modes.set_to_report(action);
+        }
+    }
+    modes
 }

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use crate::config::{Gate, SHUTDOWN_LIMIT};
 use crate::model::{
-    Drain, HangKind, InSyncOutcome, Moment, NodeName, NodeState, Notice, Progress, Role, RunId, SignalReason,
-    StopCause, WaitReason,
+    Automatic, Drain, HangKind, InSyncOutcome, Moment, NodeName, NodeState, Notice, Progress, Role, RunId,
+    SignalReason, StopCause, WaitReason,
 };
 
 use super::down_request::{DownRequest, Phase, Purpose};
@@ -104,6 +104,9 @@ impl Supervisor {
 
     /// What to check first before a stop for `cause`; `None` if the gate does not apply.
     fn first_check(&self, cause: StopCause) -> Option<Phase> {
+        if !self.acts(Automatic::HoldStop) {
+            return None;
+        }
         match (cause, self.out.policy.gate) {
             (StopCause::ClusterStop | StopCause::Roll, _) | (_, Gate::Never) => None,
             (StopCause::Command { .. }, Gate::Shutdown) => None,

@@ -10,10 +10,10 @@ use std::time::Duration;
 use kafka_node_core::config::Gate;
 use kafka_node_core::model::{
     BrokerId, BrokerOutcome, Counted, Denial, DeviceActivity, EnsembleView, Evidence, ExitCause, ExitStatus,
-    FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Moment, NodeName, OffScope, Partitions, PeerView,
-    PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome, Remedy, Rng,
-    Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure, StalledDirectory,
-    StopCause, TokenOutcome, WaitReason, WatchdogOff, Witness,
+    FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Modes, Moment, NodeName, OffScope, Partitions,
+    PeerView, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome,
+    Remedy, Rng, Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure,
+    StalledDirectory, StopCause, TokenOutcome, WaitReason, WatchdogOff, Witness,
 };
 use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -54,6 +54,7 @@ fn policy(roles: Roles, other_member: Option<Role>, gate: Gate) -> Policy {
         slow_after: Duration::from_secs(60),
         fence_after: Duration::from_secs(6),
         stalled_after: Duration::from_secs(5),
+        modes: Modes::default(),
         budget: 2,
         budget_period: Duration::from_secs(3600),
         grace: Duration::from_secs(300),

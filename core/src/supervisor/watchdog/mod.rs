@@ -1,5 +1,5 @@
-//! What restrains every automatic action on a running JVM: the operator's off switch, and a budget for each kind of
-//! action. A JVM that has exited is restarted and fenced regardless, but not with other settings (`fallback`).
+//! The one place that says whether an automatic action may act now: by its mode, and for an action on a running JVM
+//! also by its budget. A JVM that has exited is restarted and fenced regardless, but not with other settings (`fallback`).
 //!
 //! # Invariants
 //! - While the watchdog is off, no running JVM is fenced or restarted. What would have been done is announced once.
@@ -18,9 +18,12 @@ pub(super) mod token;
 use std::mem::{discriminant, take};
 use std::time::Duration;
 
-use crate::model::{Intervention, Moment, Notice, Remedy, Restraint, Role, WaitReason, WatchdogOff};
+use crate::model::{
+    ActionMode, Automatic, Intervention, Moment, Notice, Remedy, Restraint, Role, WaitReason, WatchdogOff,
+};
 
 use super::event::{Action, WatchdogView};
+use super::node::Supervisor;
 use super::policy::Policy;
 use super::service::Context;
 
@@ -34,9 +37,25 @@ pub(super) struct Watchdog {
     withheld_before: Vec<(Remedy, Restraint)>,
 }
 
+impl Supervisor {
+    /// Whether `action` acts at present, or only reports.
+    pub fn mode(&self, action: Automatic) -> ActionMode {
+        self.watchdog.mode(action, &self.out.policy)
+    }
+
+    pub fn acts(&self, action: Automatic) -> bool {
+        self.watchdog.acts(action, &self.out.policy)
+    }
+}
+
 impl Watchdog {
-    pub(super) fn is_off(&self) -> bool {
-        self.off.is_some()
+    fn mode(&self, action: Automatic, policy: &Policy) -> ActionMode {
+        policy.modes.of(action, self.off.is_some())
+    }
+
+    /// Whether `action` acts at present, whatever its budget.
+    pub(super) fn acts(&self, action: Automatic, policy: &Policy) -> bool {
+        self.mode(action, policy) == ActionMode::Acts
     }
 
     pub(super) fn switch(&mut self, off: Option<WatchdogOff>, out: &mut Context) {
@@ -51,13 +70,19 @@ impl Watchdog {
         self.spent.extend(spent.iter().map(|(action, ago)| (*action, now + policy.budget_period.saturating_sub(*ago))));
     }
 
-    /// What forbids this kind of action now.
-    pub(super) fn restraint(&self, now: Moment, action: Intervention, policy: &Policy) -> Option<Restraint> {
-        if self.is_off() {
+    /// What forbids `action` now. It `spends` from this budget.
+    pub(super) fn restraint(
+        &self,
+        now: Moment,
+        action: Automatic,
+        spends: Intervention,
+        policy: &Policy,
+    ) -> Option<Restraint> {
+        if !self.acts(action, policy) {
             return Some(Restraint::Off);
         }
         let budget = Restraint::Budget { times: policy.budget, period: policy.budget_period };
-        self.exhausted_for(now, action, policy).map(|_| budget)
+        self.exhausted_for(now, spends, policy).map(|_| budget)
     }
 
     /// Counts an action. Call this before the action is ordered, so that its record is written first.

@@ -143,7 +143,8 @@ impl Supervisor {
     pub(in crate::supervisor) fn permit(&mut self, now: Moment, remedy: &Remedy, needs: Needs) -> bool {
         let stalled = self.disks.stalled(remedy.role()).filter(|_| matches!(remedy, Remedy::Restart { .. }));
         let stalled = stalled.map(|path| Restraint::StalledDisk { path: path.to_owned() });
-        if let Some(why) = self.watchdog.restraint(now, remedy.intervention(), &self.out.policy).or(stalled) {
+        let restraint = self.watchdog.restraint(now, remedy.action(), remedy.intervention(), &self.out.policy);
+        if let Some(why) = restraint.or(stalled) {
             self.watchdog.withhold(remedy, why, &mut self.out);
             return false;
         }

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use crate::model::{FencedBroker, Moment, Remedy, Role, RunId};
+use crate::model::{Automatic, FencedBroker, Moment, Remedy, Role, RunId};
 use crate::supervisor::event::Action;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{EAGER_INTERVAL, KEEP_FENCED, KEEP_FENCED_LIMIT, STALLED_AGAIN};
@@ -86,7 +86,10 @@ impl Supervisor {
     /// A KRaft broker unfences itself with its next heartbeat. Leaders then expect it back in the ISR, and delay all
     /// writes until it has lagged for `replica.lag.time.max.ms` (`Partition.maybeIncrementLeaderHW`, 3.9 and 4).
     fn keep_fenced(&mut self, now: Moment) {
-        let session = self.session().filter(|_| self.jvms.quorum() == Role::Controller && !self.watchdog.is_off());
+        if self.jvms.quorum() != Role::Controller || !self.acts(Automatic::FenceSilent) {
+            return;
+        }
+        let session = self.session();
         let (Some(session), Some(Suspicion { fenced: Some(since), renew_at, .. })) = (session, &mut self.suspicion)
         else {
             return;

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    DiskTrial, Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage, SignalReason,
-    SlowDisk, WaitReason,
+    Automatic, DiskTrial, Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage,
+    SignalReason, SlowDisk, WaitReason,
 };
 use crate::supervisor::event::{Action, Probe};
 use crate::supervisor::node::Supervisor;
@@ -195,12 +195,13 @@ impl Supervisor {
         if self.leaving.stop().is_some() && !self.keeps(Role::Kafka) {
             self.taken_out = None;
         }
+        let acts = self.acts(Automatic::TakeOut);
         let Some(taken) = &mut self.taken_out else { return };
         if self.jvms.broker().run().is_some() {
             taken.spare_at = now;
             if taken.resign_at.is_some_and(|at| now >= at) {
                 taken.resign_at = Some(now + RESIGN_INTERVAL);
-                if !self.watchdog.is_off() {
+                if acts {
                     self.out.act(Action::ResignController);
                 }
             }
@@ -211,10 +212,11 @@ impl Supervisor {
             self.jvms.broker_mut().enter(now, State::Waiting(Wait::suspended()));
         }
         // Without a budget, the next relapse would have no cure.
-        let has_budget = self.watchdog.restraint(now, Intervention::Fence, &self.out.policy).is_none();
+        let has_budget =
+            self.watchdog.restraint(now, Automatic::TakeOut, Intervention::Fence, &self.out.policy).is_none();
         let is_healed = taken.passed >= TRIALS && (has_budget || self.returns.relapses == 0);
         let cause = match taken.lasting_need(now) {
-            _ if self.watchdog.is_off() => Some(ReturnCause::WatchdogOff),
+            _ if !acts => Some(ReturnCause::WatchdogOff),
             Some(need) => Some(ReturnCause::Needed(need)),
             None => is_healed.then(|| ReturnCause::Healed(taken.trial.path.clone())),
         };

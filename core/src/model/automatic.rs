@@ -1,0 +1,327 @@
+//! The one list of what kafka-node does by itself, and whether each of these actions acts or only reports.
+//!
+//! `Supervisor::mode` answers that for the present moment. No other code reads the watchdog's switch to decide.
+
+use std::collections::BTreeSet;
+
+/// Something that kafka-node does without a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Automatic {
+    RestartExited,
+    FenceExited,
+    FenceSilent,
+    FenceDeadMachine,
+    RestartHung,
+    UnblockElection,
+    ReplaceVoter,
+    GoBack,
+    TakeOut,
+    MovePresenceLeader,
+    HoldStart,
+    HoldStop,
+    ElectPreferredLeaders,
+    Brake,
+    Reserve,
+    WriteBack,
+    RestoreMinInsync,
+    MaintainTopics,
+    ReloadCertificate,
+    ArchiveClasses,
+    FinishUpgrade,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ActionMode {
+    Acts,
+    /// The action changes nothing. Its warnings stay.
+    Reports,
+}
+
+/// What an operator must know before an action is allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Description {
+    pub name: &'static str,
+    pub trigger: &'static str,
+    pub effect: &'static str,
+    pub worst_case: &'static str,
+    pub budget: Budget,
+    pub switch: Switch,
+}
+
+/// What limits the repetitions of an action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Budget {
+    /// `[watchdog] budget` in each `budget_period`.
+    Watchdog,
+    Own(&'static str),
+    Unlimited,
+}
+
+/// What makes an action only report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Switch {
+    /// `[watchdog] enabled` and `kafka-node watchdog off`.
+    Watchdog,
+    /// The same, and also this key.
+    WatchdogOrKey(&'static str),
+    Key(&'static str),
+    /// Nothing does, for this reason.
+    None(&'static str),
+}
+
+/// The actions that only report even while the watchdog is on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Modes(BTreeSet<Automatic>);
+
+impl Modes {
+    pub fn set_to_report(&mut self, action: Automatic) {
+        self.0.insert(action);
+    }
+
+    pub(crate) fn of(&self, action: Automatic, is_watchdog_off: bool) -> ActionMode {
+        let reports = match action.describe().switch {
+            Switch::Watchdog | Switch::WatchdogOrKey(_) => is_watchdog_off || self.0.contains(&action),
+            Switch::Key(_) => self.0.contains(&action),
+            Switch::None(_) => false,
+        };
+        if reports { ActionMode::Reports } else { ActionMode::Acts }
+    }
+}
+
+impl Automatic {
+    pub const ALL: [Automatic; 21] = [
+        Automatic::RestartExited,
+        Automatic::FenceExited,
+        Automatic::FenceSilent,
+        Automatic::FenceDeadMachine,
+        Automatic::RestartHung,
+        Automatic::UnblockElection,
+        Automatic::ReplaceVoter,
+        Automatic::GoBack,
+        Automatic::TakeOut,
+        Automatic::MovePresenceLeader,
+        Automatic::HoldStart,
+        Automatic::HoldStop,
+        Automatic::ElectPreferredLeaders,
+        Automatic::Brake,
+        Automatic::Reserve,
+        Automatic::WriteBack,
+        Automatic::RestoreMinInsync,
+        Automatic::MaintainTopics,
+        Automatic::ReloadCertificate,
+        Automatic::ArchiveClasses,
+        Automatic::FinishUpgrade,
+    ];
+
+    pub fn can_only_report(self) -> bool {
+        !matches!(self.describe().switch, Switch::None(_))
+    }
+
+    pub const fn describe(self) -> Description {
+        match self {
+            Automatic::RestartExited => Description {
+                name: "restart-exited",
+                trigger: "a JVM has exited",
+                effect: "starts it again",
+                worst_case: "a JVM that always crashes starts once a minute",
+                budget: Budget::Own("a pause that doubles up to a minute"),
+                switch: Switch::None("systemd would restart plain Kafka too"),
+            },
+            Automatic::FenceExited => Description {
+                name: "fence-exited",
+                trigger: "this node's broker has exited, or shuts down after a signal from another program",
+                effect: "closes its session, so that other brokers take over at once",
+                worst_case: "its partitions change their leader some seconds before Kafka would do that",
+                budget: Budget::Unlimited,
+                switch: Switch::None("that broker serves no client any more"),
+            },
+            Automatic::FenceSilent => Description {
+                name: "fence-silent",
+                trigger: "this node's broker does not respond and does no work, or its disk is stalled",
+                effect: "closes its session, so that other brokers take over",
+                worst_case: "a broker that was about to go on loses its leaders, and must catch up",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::FenceDeadMachine => Description {
+                name: "fence-dead-machine",
+                trigger: "another node's machine does not respond, and the quorum confirms that",
+                effect: "closes the session of its broker, so that other brokers take over",
+                worst_case: "a broker that was cut off for seconds loses its leaders, and must catch up",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::RestartHung => Description {
+                name: "restart-hung",
+                trigger: "a JVM has made no progress for [watchdog] hang_after",
+                effect: "takes a thread dump, and restarts it",
+                worst_case: "a broker that would have gone on is killed, and must recover its logs",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::UnblockElection => Description {
+                name: "unblock-election",
+                trigger: "ZooKeeper elects no leader while its members change",
+                effect: "stops this node's ZooKeeper server for ten seconds",
+                worst_case: "the election lacks one vote for that time",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::ReplaceVoter => Description {
+                name: "replace-voter",
+                trigger: "this node's controller has a new disk, and is only an observer of a dynamic quorum",
+                effect: "removes the voter with the old disk, and adds this controller",
+                worst_case: "the quorum has one voter fewer until the second step succeeds",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::GoBack => Description {
+                name: "former-settings",
+                trigger: "a JVM does not start with changed settings or a new release",
+                effect: "starts it with those with which it was last ready",
+                worst_case: "the node runs other settings than its configuration has",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::TakeOut => Description {
+                name: "take-out",
+                trigger: "only this node's broker keeps waiting for a slow disk",
+                effect: "stops the broker until the disk is fast again; with ZooKeeper it first resigns as the controller",
+                worst_case: "its partitions lack a replica for hours, and a second fault stops their writes until it is back",
+                budget: Budget::Watchdog,
+                switch: Switch::Watchdog,
+            },
+            Automatic::MovePresenceLeader => Description {
+                name: "move-presence-leader",
+                trigger: "this node is slow, and its broker leads the topic with the states of the nodes",
+                effect: "lets another broker lead that topic",
+                worst_case: "the states of the nodes are some seconds late",
+                budget: Budget::Own("a pause that doubles up to 20 minutes"),
+                switch: Switch::Watchdog,
+            },
+            Automatic::HoldStart => Description {
+                name: "hold-start",
+                trigger: "a JVM has lost data, and its start could erase a fuller copy",
+                effect: "delays that start",
+                worst_case: "the JVM stays down until an operator runs kafka-node recover",
+                budget: Budget::Unlimited,
+                switch: Switch::None("it protects the last copy; an operator can override it for one start"),
+            },
+            Automatic::HoldStop => Description {
+                name: "hold-stop",
+                trigger: "the machine goes down, but the cluster cannot do without this node",
+                effect: "delays the stop",
+                worst_case: "a reboot waits for [stop] gate_limit",
+                budget: Budget::Own("[stop] gate_limit"),
+                switch: Switch::Key("[stop] gate"),
+            },
+            Automatic::ElectPreferredLeaders => Description {
+                name: "elect-preferred-leaders",
+                trigger: "this node is healthy again after maintenance",
+                effect: "moves the leaders back to its broker",
+                worst_case: "clients look for the new leaders some minutes before Kafka would move them",
+                budget: Budget::Own("once after each return"),
+                switch: Switch::None("it follows Kafka's auto.leader.rebalance.enable"),
+            },
+            Automatic::Brake => Description {
+                name: "brake",
+                trigger: "producers are about to fill a disk that the cluster needs",
+                effect: "sets a quota for all producers",
+                worst_case: "producers of all topics wait, and give up records when their timeouts end",
+                budget: Budget::Unlimited,
+                switch: Switch::WatchdogOrKey("[disks] brake"),
+            },
+            Automatic::Reserve => Description {
+                name: "reserve",
+                trigger: "a data disk has ample room",
+                effect: "allocates a file that kafka-node disks rescue can release",
+                worst_case: "the disk is full earlier, by the size of that file",
+                budget: Budget::Own("one file on each disk"),
+                switch: Switch::Key("[disks] reserve"),
+            },
+            Automatic::WriteBack => Description {
+                name: "write-back",
+                trigger: "the broker has appended records",
+                effect: "syncs them to their disk",
+                worst_case: "the disk gets many more small writes",
+                budget: Budget::Own("a third of the disk's time"),
+                switch: Switch::Key("[disks] write_back"),
+            },
+            Automatic::RestoreMinInsync => Description {
+                name: "restore-min-insync",
+                trigger: "enough replicas are in sync after kafka-node recover has lowered min.insync.replicas",
+                effect: "restores the former value",
+                worst_case: "the next failure of a broker stops writes, as it did before recover",
+                budget: Budget::Own("once for each topic"),
+                switch: Switch::Watchdog,
+            },
+            Automatic::MaintainTopics => Description {
+                name: "maintain-topics",
+                trigger: "one of kafka-node's own topics is missing, or lacks a setting or an ACL",
+                effect: "adds what is missing",
+                worst_case: "a tool that manages all topics reports a difference",
+                budget: Budget::Unlimited,
+                switch: Switch::Watchdog,
+            },
+            Automatic::ReloadCertificate => Description {
+                name: "reload-certificate",
+                trigger: "a key store has a newer certificate than the JVM serves",
+                effect: "lets Kafka load it without a restart",
+                worst_case: "clients that do not trust the new certificate cannot connect",
+                budget: Budget::Own("after a failure, a pause that doubles up to an hour"),
+                switch: Switch::None("the operator has replaced the key store"),
+            },
+            Automatic::ArchiveClasses => Description {
+                name: "archive-classes",
+                trigger: "the node is healthy, and a JVM has no class data archive for its jars",
+                effect: "runs Java to create one, which makes the next start faster",
+                worst_case: "another JVM uses a core and memory for a short time",
+                budget: Budget::Own("once for each JVM and set of jars"),
+                switch: Switch::None("it changes nothing in the cluster"),
+            },
+            Automatic::FinishUpgrade => Description {
+                name: "finish-upgrade",
+                trigger: "all nodes have run the new release for the time that the upgrade waits",
+                effect: "raises the protocol or metadata version",
+                worst_case: "the cluster can no longer return to the old release",
+                budget: Budget::Own("once for each upgrade"),
+                switch: Switch::None("it is a step of a command; kafka-node upgrade pause delays it"),
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reporting(modes: &Modes, is_watchdog_off: bool) -> Vec<&'static str> {
+        let actions = Automatic::ALL.into_iter().filter(|it| modes.of(*it, is_watchdog_off) == ActionMode::Reports);
+        actions.map(|it| it.describe().name).collect()
+    }
+
+    #[test]
+    fn the_list_has_the_actions_in_their_order_and_each_name_once() {
+        assert!(Automatic::ALL.iter().enumerate().all(|(index, action)| *action as usize == index));
+        assert_eq!(BTreeSet::from(Automatic::ALL.map(|it| it.describe().name)).len(), Automatic::ALL.len());
+    }
+
+    #[test]
+    fn the_watchdog_switches_neither_the_gate_nor_the_reserve_nor_the_write_back() {
+        assert_eq!(reporting(&Modes::default(), false), [""; 0]);
+        assert_eq!(
+            reporting(&Modes::default(), true).join(" "),
+            "fence-silent fence-dead-machine restart-hung unblock-election replace-voter former-settings take-out \
+             move-presence-leader brake restore-min-insync maintain-topics"
+        );
+    }
+
+    #[test]
+    fn an_action_reports_alone_unless_it_has_no_switch() {
+        let mut modes = Modes::default();
+        for action in [Automatic::TakeOut, Automatic::WriteBack, Automatic::HoldStart] {
+            modes.set_to_report(action);
+        }
+        assert_eq!(reporting(&modes, false), ["take-out", "write-back"]);
+    }
+}
