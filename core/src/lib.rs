@@ -14,6 +14,7 @@ pub mod cluster;
 pub mod config;
 pub mod membership;
 pub mod model;
+pub mod node;
 pub mod plan;
 pub mod recover;
 pub mod report;

@@ -47,6 +47,7 @@ const FOLDERS: &[&str] = &[
     "setup",
     "takeover",
     "trial",
+    "node",
     "runtime",
     "cli",
 ];

@@ -64,6 +64,14 @@ pub struct DiskUse {
     pub other_files_grow: bool,
 }
 
+impl DiskUse {
+    /// Of the fullest of these disks.
+    pub fn least_free_percent(disks: &[DiskUse]) -> Option<u8> {
+        let percent = |disk: &DiskUse| (100.0 * disk.free as f64 / disk.size as f64).round() as u8;
+        disks.iter().filter(|disk| disk.size > 0).map(percent).min()
+    }
+}
+
 /// The file that keeps room for a start on a full disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "state", content = "bytes")]

@@ -70,6 +70,10 @@ impl Switches {
         self.cluster = read.filter(|off| !off.has_expired(now));
     }
 
+    pub(crate) fn can_expire(&self) -> bool {
+        [&self.node, &self.unshared, &self.cluster].into_iter().flatten().any(|off| off.until.is_some())
+    }
+
     /// Removes the switches whose time is over.
     pub fn expire(&mut self, now: &str) {
         for switch in [&mut self.node, &mut self.unshared, &mut self.cluster] {

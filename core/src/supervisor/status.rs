@@ -16,6 +16,22 @@ impl Supervisor {
     /// The state of the node at `now`, for people and for `status`.
     pub fn view(&self, now: Moment) -> NodeView {
         let waiting_for = self.waiting_for(now);
+        let services = self.services();
+        NodeView {
+            state: self.state,
+            ready: self.state == NodeState::Ready,
+            status: self.status_line(&services, &waiting_for),
+            since: self.state_since,
+            services,
+            waiting_for,
+            partitions: self.partitions(),
+            machines: self.reachable_machines(),
+            watchdog: self.watchdog.view(now, &self.out.policy),
+        }
+    }
+
+    /// In start order.
+    pub fn services(&self) -> Vec<ServiceView> {
         let policy = &self.out.policy;
         let is_configured =
             |service: &&Service| policy.roles.has(service.role()) || policy.other_member == Some(service.role());
@@ -28,18 +44,17 @@ impl Supervisor {
             }
             controller.into_iter().chain([view])
         };
-        let services: Vec<ServiceView> = services.flat_map(views).collect();
-        NodeView {
-            state: self.state,
-            ready: self.state == NodeState::Ready,
-            status: self.status_line(&services, &waiting_for),
-            since: self.state_since,
-            services,
-            waiting_for,
-            partitions: self.jvms.broker().live().and_then(LiveRun::partitions),
-            machines: self.reachable_machines(),
-            watchdog: self.watchdog.view(now, policy),
-        }
+        services.flat_map(views).collect()
+    }
+
+    /// As the broker last reported them.
+    pub(crate) fn partitions(&self) -> Option<Partitions> {
+        self.jvms.broker().live().and_then(LiveRun::partitions)
+    }
+
+    /// Whether the process of the JVM with this role exists.
+    pub(crate) fn has_process(&self, role: Role) -> bool {
+        self.jvms[role].run().is_some_and(|run| run.pid.is_some() && !run.dead)
     }
 
     fn status_line(&self, services: &[ServiceView], waiting_for: &[Waiting]) -> String {

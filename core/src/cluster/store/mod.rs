@@ -8,3 +8,8 @@ pub mod presences;
 pub mod succession;
 pub mod tail;
 pub mod topic_settings;
+
+use std::time::Duration;
+
+/// Timeout of one request to the store of shared documents.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,0 +1,257 @@
+//! Passes each input to the part that it concerns, and decides which job runs when.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::config::Config;
+use crate::model::{
+    Automatic, Moment, Notice, Rng, Role, ServiceState, SharedOutcome, SharedState, Shortage, Switches,
+};
+use crate::space::reminders::Reminders;
+use crate::supervisor::{Action, Event, FoundRuns, Policy, Probe, Supervisor};
+
+use super::damaged::DamagedDocuments;
+use super::messages::{Input, Job, JobKind, Now, Output, Reading, Storage};
+use super::min_insync::LoweredMinimums;
+use super::power_cut::PowerCut;
+use super::presence::PresenceLeader;
+use super::resources::Resources;
+use super::space::Space;
+use super::switches::SwitchState;
+use super::write_back::WriteBack;
+
+/// The time between two [`Input::Tick`]s. The pings for systemd's watchdog depend on it too.
+pub const TICK: Duration = Duration::from_secs(4);
+
+/// What earlier supervisors have left.
+#[derive(Debug, Default)]
+pub struct Past {
+    pub runs: FoundRuns,
+    /// The roles of adopted JVMs that the configuration no longer has.
+    pub removed: Vec<Role>,
+    /// The last change of `kafka-node apply` is complete.
+    pub is_applied: bool,
+    pub switches: Switches,
+    /// The events that are sent at the start: the budget, and the former settings.
+    pub events: Vec<Event>,
+    /// The adopted combined JVM runs only its controller.
+    pub runs_only_voter: bool,
+    /// The adopted controller was started for an earlier phase of a migration.
+    pub has_outdated_controller: bool,
+}
+
+/// Decides everything that one node does by itself.
+#[derive(Debug)]
+pub struct Node {
+    pub(super) supervisor: Supervisor,
+    pub(super) switches: SwitchState,
+    pub(super) space: Space,
+    pub(super) resources: Resources,
+    pub(super) write_back: WriteBack,
+    pub(super) power_cut: PowerCut,
+    pub(super) minimums: LoweredMinimums,
+    pub(super) presence_leader: PresenceLeader,
+    pub(super) damaged: DamagedDocuments,
+    pub(super) restart_warnings: BTreeMap<Role, Shortage>,
+    pub(super) storage: Storage,
+    /// The last run of the combined JVM has only its controller, also while it stops.
+    pub(super) runs_only_voter: bool,
+    reminders: Reminders,
+    jobs: BTreeSet<JobKind>,
+    /// Something has happened that the status line or the write-back may depend on.
+    pub(super) has_changed: bool,
+    pub(super) outputs: VecDeque<Output>,
+}
+
+impl Node {
+    /// `config` is the one with which the adopted JVMs run.
+    pub fn new(config: &Config, policy: Policy, past: Past, now: Now, rng: Rng) -> Node {
+        let mut supervisor = Supervisor::new(policy, &past.runs, now.moment, rng);
+        for role in past.removed {
+            supervisor.remove_role(role);
+        }
+        supervisor.recall_applied(past.is_applied);
+        let mut node = Node {
+            supervisor,
+            switches: SwitchState::new(past.switches, config.watchdog.enabled, now),
+            space: Space::new(config),
+            resources: Resources::new(config),
+            write_back: WriteBack::default(),
+            power_cut: PowerCut::default(),
+            minimums: LoweredMinimums::default(),
+            presence_leader: PresenceLeader::default(),
+            damaged: DamagedDocuments::default(),
+            restart_warnings: BTreeMap::new(),
+            storage: Storage::of(config),
+            runs_only_voter: past.runs_only_voter,
+            reminders: Reminders::default(),
+            jobs: BTreeSet::new(),
+            has_changed: true,
+            outputs: VecDeque::new(),
+        };
+        // The switch comes first, because the other events may lead to an action.
+        node.follow_switches(now);
+        for event in past.events {
+            node.supervisor.handle_event(now.moment, event);
+        }
+        if past.runs_only_voter {
+            node.supervisor.recall_voter_only(now.moment);
+        }
+        if past.has_outdated_controller {
+            node.supervisor.restart_controller(now.moment);
+        }
+        node.settle(now);
+        node
+    }
+
+    pub fn handle(&mut self, now: Now, input: Input) {
+        // A switch may have expired.
+        self.follow_switches(now);
+        match input {
+            Input::Event(event) => self.handle_event(now, event),
+            Input::Timeout => self.handle_timeout(now.moment),
+            Input::Tick => self.tick(now.moment),
+            Input::Reading(reading) => self.handle_reading(now.moment, reading),
+            Input::Ended(kind) => self.handle_end(kind),
+            Input::Switch(change) => {
+                self.change_switch(now.moment, change);
+                self.follow_switches(now);
+            }
+            Input::DocumentsChanged => self.supervisor.read_documents(now.moment),
+            Input::ReserveReleased => self.supervisor.reserve_was_released(now.moment),
+        }
+        self.settle(now);
+    }
+
+    /// The next output; `None` if there is none left.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// When to send [`Input::Timeout`].
+    pub fn poll_timeout(&self) -> Option<Moment> {
+        self.supervisor.poll_timeout().into_iter().chain(self.space.next_round).min()
+    }
+
+    fn handle_event(&mut self, now: Now, event: Event) {
+        if let Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) } = &event {
+            self.follow_documents(now, *ask, shared);
+        }
+        self.supervisor.handle_event(now.moment, event);
+    }
+
+    fn follow_documents(&mut self, now: Now, ask: u64, shared: &SharedState) {
+        // Every action must know the switch before it acts on the other documents.
+        self.switches.follow_cluster(now, ask, shared.watchdog_off.as_deref());
+        self.follow_switches(now);
+        self.run(Job::MaintainTopics(self.supervisor.mode(Automatic::MaintainTopics)));
+        self.space.hears_of_brake = shared.is_braked;
+        self.outputs.extend(self.damaged.update(&shared.damaged));
+    }
+
+    fn handle_timeout(&mut self, now: Moment) {
+        if self.space.next_round.take_if(|due| *due <= now).is_some() {
+            self.watch_space();
+        }
+        self.supervisor.handle_timeout(now);
+    }
+
+    fn tick(&mut self, now: Moment) {
+        self.refresh_watches(now);
+        self.remind_of_shortages(now);
+        self.restore_minimums(now);
+        self.has_changed = true;
+    }
+
+    fn handle_reading(&mut self, now: Moment, reading: Reading) {
+        match reading {
+            Reading::Space(findings) => self.note_space(now, findings),
+            Reading::SpacePause(pause) => self.space.next_round = Some(now + pause),
+            Reading::Sample(sample) => self.note_sample(now, *sample),
+            Reading::LastRun(run) => self.power_cut.note_last_run(now, &run),
+            Reading::Aftermath(aftermath) => self.outputs.extend(self.power_cut.judge(now, aftermath)),
+            Reading::MinInsync(result) => self.outputs.extend(self.minimums.lines(now, result)),
+            Reading::Synced { writer, path, progress } => self.write_back.note(now, writer, &path, progress),
+            Reading::WriterExited { writer } => self.write_back.note_exit(writer),
+            Reading::Storage(storage) => self.storage = storage,
+            Reading::Offline(directories) => self.write_back.offline = directories,
+            Reading::SlowProbe => self.note_slow_probe(now),
+            Reading::LeadsPresences(leads) => self.presence_leader.is_this_node = leads,
+            Reading::RestartWarnings(warnings) => self.restart_warnings = warnings,
+        }
+    }
+
+    fn handle_end(&mut self, kind: JobKind) {
+        self.jobs.remove(&kind);
+        match kind {
+            JobKind::Resources => self.continue_sampling(),
+            JobKind::PowerCut => self.store_judgement(),
+            JobKind::Space | JobKind::MinInsync | JobKind::PresenceLeader | JobKind::Topics => {}
+        }
+    }
+
+    /// Passes on what the supervisor has decided, and lets the duties follow it.
+    fn settle(&mut self, now: Now) {
+        while let Some(mut action) = self.supervisor.poll_action() {
+            // Every change of the state comes with a notice or another action. An idle node only sends probes.
+            self.has_changed |= !matches!(action, Action::Probe(_));
+            let mut has_new_jvm_state = false;
+            match &mut action {
+                Action::Spawn { role: Role::Kafka, .. } => self.runs_only_voter = false,
+                Action::SpawnVoter { .. } => self.runs_only_voter = true,
+                Action::Probe(Probe::SharedState { ask, presence }) => self.complete_presence(now, *ask, presence),
+                Action::Announce(Notice::BrokerReady { .. } | Notice::Exited { .. }) => has_new_jvm_state = true,
+                _ => {} // no other action concerns a duty
+            }
+            self.outputs.push_back(Output::Action(action));
+            if has_new_jvm_state {
+                self.refresh_watches(now.moment);
+            }
+        }
+        if std::mem::take(&mut self.has_changed) {
+            self.follow_write_back(now.moment);
+            self.outputs.push_back(Output::ShowStatus);
+        }
+    }
+
+    fn refresh_watches(&mut self, now: Moment) {
+        if self.space.next_round.is_none() {
+            self.watch_space();
+        }
+        self.sample();
+        let services = self.supervisor.services();
+        let broker = services.iter().find(|it| it.role == Role::Kafka && it.state == ServiceState::Ready);
+        if let Some(run) = broker.and_then(|it| it.run) {
+            self.follow_power_cut(now, run);
+        }
+    }
+
+    /// The shortages or the brake have changed, so people and the other nodes should know at once.
+    pub(super) fn spread_news(&mut self, now: Moment) {
+        self.remind_of_shortages(now);
+        self.supervisor.read_documents(now);
+        self.has_changed = true;
+    }
+
+    fn remind_of_shortages(&mut self, now: Moment) {
+        for (priority, text) in self.reminders.lines(now, &self.shortages(now)) {
+            self.outputs.push_back(Output::Announce(priority, text));
+        }
+    }
+
+    pub(super) fn is_running(&self, kind: JobKind) -> bool {
+        self.jobs.contains(&kind)
+    }
+
+    /// Starts `job`, unless one of its kind still runs.
+    pub(super) fn run(&mut self, job: Job) {
+        if self.jobs.insert(job.kind()) {
+            self.outputs.push_back(Output::Run(job));
+        }
+    }
+}
+
+/// The other nodes need to know at once only if these differ: the figures change all the time.
+pub(super) fn have_same_codes(one: &[Shortage], other: &[Shortage]) -> bool {
+    one.iter().map(|it| &it.code).eq(other.iter().map(|it| &it.code))
+}
