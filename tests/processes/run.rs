@@ -13,6 +13,7 @@ mod guards;
 mod left;
 mod pending;
 mod settings;
+mod shown;
 mod stops;
 mod strangers;
 mod watchdog;
