@@ -35,9 +35,12 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    pub(super) fn new(config: &Config) -> Resources {
+    /// The samples are of the configured JVM, and not of a broker whose role was `removed`.
+    pub(super) fn new(config: &Config, removed: &[Role]) -> Resources {
         let node = config.this_node();
-        let place = Place { node: node.name.clone(), role: node.roles.name(), nodes: config.nodes.len() };
+        let mut roles = node.roles;
+        roles.kafka &= !removed.contains(&Role::Kafka);
+        let place = Place { node: node.name.clone(), role: roles.name(), nodes: config.nodes.len() };
         Resources { watch: Watch::new(place), last: None, is_next_due: false }
     }
 

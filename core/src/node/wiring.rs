@@ -67,15 +67,15 @@ impl Node {
     /// `config` is the one with which the adopted JVMs run.
     pub fn new(config: &Config, policy: Policy, past: Past, now: Now, rng: Rng) -> Node {
         let mut supervisor = Supervisor::new(policy, &past.runs, now.moment, rng);
-        for role in past.removed {
-            supervisor.remove_role(role);
+        for role in &past.removed {
+            supervisor.remove_role(*role);
         }
         supervisor.recall_applied(past.is_applied);
         let mut node = Node {
             supervisor,
             switches: SwitchState::new(past.switches, config.watchdog.enabled, now),
             space: Space::new(config),
-            resources: Resources::new(config),
+            resources: Resources::new(config, &past.removed),
             write_back: WriteBack::default(),
             power_cut: PowerCut::default(),
             minimums: LoweredMinimums::default(),
