@@ -21,6 +21,7 @@ use crate::config::Config;
 use crate::diagnosis;
 use crate::machine::processes::set_own_name;
 use crate::machine::{disk_trial, disks, jars};
+use crate::model::ActionMode;
 use crate::recover::min_insync;
 use crate::runtime::child::{Call, Reply, Request};
 use crate::runtime::{fulfil, release_signals};
@@ -103,7 +104,8 @@ async fn answer(config: &Config, request: Request) -> Reply {
             Err(error) => Err(error.to_string()),
         },
         Request::RestoreMinInsync { is_watchdog_off } => {
-            min_insync::restore(config, is_watchdog_off).await.map(Reply::Restored)
+            let mode = if is_watchdog_off { ActionMode::Reports } else { ActionMode::Acts };
+            min_insync::restore(config, mode).await.map(Reply::Restored)
         }
         Request::Space { replicas } => Ok(Reply::Space(brake::look(config, &store, replicas).await)),
         Request::ChangeBrake(change) => brake::change(config, change).await.map(|()| Reply::BrakeChanged),

@@ -1,4 +1,4 @@
-//! The JVMs of this node. The event loop (`runtime::node`) uses [`Children`] to start and signal them, to adopt those
+//! The JVMs of this node. `runtime::event_loop` uses [`Children`] to start and signal them, to adopt those
 //! of an earlier supervisor, and to hand them over at a reload. Each run (one JVM process) has a task of its own
 //! (`run_task`). [`find_runs`] checks which recorded runs are still alive. That can block on a process that hangs in
 //! the kernel, so it must not run on the loop.

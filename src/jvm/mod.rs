@@ -1,6 +1,6 @@
 //! One JVM from its start to the cause of its exit: start, adoption after the death of a supervisor, output, counters,
 //! record on disk. `runtime` uses it through `children`. A *run* is one JVM process. To *adopt* a run is to take over a
-//! JVM that an earlier supervisor started. *The loop* is the event loop in `runtime::node`, which must never block.
+//! JVM that an earlier supervisor started. *The loop* is `runtime::event_loop`, which must never block.
 //!
 //! Absent on purpose: the decision when to start, stop or kill a JVM (`supervisor`), its heap size and other options
 //! (`plan`), and the meaning of its log lines (`logs`).

@@ -129,15 +129,6 @@ impl Worker {
     }
 }
 
-impl<T: Send + 'static> Pending<T> {
-    /// The result of a task on the caller's event loop.
-    pub fn of_task(task: impl Future<Output = T> + Send + 'static) -> Pending<T> {
-        let (sender, result) = mpsc::channel::<Boxed>();
-        tokio::spawn(async move { drop(sender.send(Box::new(task.await))) });
-        Pending(Some(result), PhantomData)
-    }
-}
-
 impl<T: 'static> Pending<T> {
     /// Whether the operation has neither finished nor failed. Drops its result.
     pub fn is_running(&self) -> bool {

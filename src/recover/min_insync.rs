@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::as_owner_of;
-use crate::model::PartitionSeen;
+use crate::model::{ActionMode, PartitionSeen};
 use crate::start_guard::metadata;
 use crate::upgrade::settings::carry::ELIGIBLE_LEADERS;
 
@@ -82,7 +82,7 @@ pub(crate) async fn lower(config: &Config, topics: &[String]) -> Result<(), Stri
 }
 
 /// Gives the topics with enough replicas their former values. Returns the lines for the journal.
-pub(crate) async fn restore(config: &Config, is_watchdog_off: bool) -> Result<Vec<String>, String> {
+pub(crate) async fn restore(config: &Config, mode: ActionMode) -> Result<Vec<String>, String> {
     let state_dir = &config.paths.state_dir;
     let deadline = Deadline::after(LIMIT);
     let _lock = lock(state_dir, Deadline::after(LIMIT / 3)).await?;
@@ -106,7 +106,7 @@ pub(crate) async fn restore(config: &Config, is_watchdog_off: bool) -> Result<Ve
     }
     let mut lines = Vec::new();
     if let Some(topics) = some_of(values.iter().map(|(name, _)| name.as_str()).collect()) {
-        if is_watchdog_off {
+        if mode == ActionMode::Reports {
             return Err(format!("the watchdog is off; otherwise kafka-node would restore it for {topics}"));
         }
         set(&mut broker, &values, deadline).await?;

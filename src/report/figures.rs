@@ -1,5 +1,5 @@
 //! Measurements of this node and counts of its events: the part of the report that changes all the time.
-//! `kafka-node status`, the web page and the metrics show the same values. `runtime::node` and `runtime::reporter` fill
+//! `kafka-node status`, the web page and the metrics show the same values. `runtime::event_loop` and `reporter` fill
 //! them in.
 //!
 //! Effects: reads `/proc`, the JVMs' counters in `/tmp`, and data directories, whose disks may hang. All of this

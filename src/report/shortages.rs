@@ -102,12 +102,7 @@ pub(crate) fn state(shortages: &[Shortage]) -> Option<&'static str> {
 
 /// The free share of a node's fullest disk. Its `disks` are more recent, but earlier releases do not publish them.
 pub(crate) fn free_percent(facts: &NodeFacts) -> Option<u8> {
-    least_free_percent(&facts.disks).or(facts.disk_free_percent)
-}
-
-pub(crate) fn least_free_percent(disks: &[DiskUse]) -> Option<u8> {
-    let percent = |disk: &DiskUse| (100.0 * disk.free as f64 / disk.size as f64).round() as u8;
-    disks.iter().filter(|disk| disk.size > 0).map(percent).min()
+    DiskUse::least_free_percent(&facts.disks).or(facts.disk_free_percent)
 }
 
 /// When the first of these disks is full, as the end of a sentence; empty if none fills.

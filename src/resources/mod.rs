@@ -6,4 +6,4 @@ mod kernel;
 pub(crate) mod sampler;
 mod threads;
 
-pub(crate) use kafka_node_core::resources::{sample, watch};
+pub(crate) use kafka_node_core::resources::sample;

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_node_core::node::RunningJvm;
+
 use crate::jvm::hsperf;
 use crate::machine::block_devices::Stack;
 use crate::machine::cgroup::CpuCgroups;
@@ -17,7 +19,7 @@ use crate::machine::deadline::Deadline;
 use crate::machine::disks::{Disks, Timing};
 use crate::machine::host::HostRoot;
 use crate::machine::process_counters::Stat;
-use crate::model::{NodeName, Role};
+use crate::model::NodeName;
 use crate::plan::Plan;
 
 use super::connections::Links;
@@ -33,14 +35,6 @@ const THREADS_LAST: Duration = Duration::from_secs(10);
 const ADDRESSES_LAST: Duration = Duration::from_secs(300);
 /// A broker can have many thousand connections, so the quick rounds of a slow disk do not list them each time.
 const LINKS_LAST: Duration = Duration::from_secs(3);
-
-/// A JVM of this node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Running {
-    pub role: Role,
-    pub pid: i32,
-    pub is_ready: bool,
-}
 
 pub(crate) struct Sampler {
     plan: Arc<Plan>,
@@ -92,7 +86,7 @@ impl Sampler {
         }
     }
 
-    pub(crate) fn take(&mut self, running: &[Running], details: Details) -> Sample {
+    pub(crate) fn take(&mut self, running: &[RunningJvm], details: Details) -> Sample {
         let listeners = &self.plan.config.this_node().listeners;
         let is_local = !listeners.is_empty() && listeners.iter().all(|it| it.bind.is_local());
         let only = is_local.then_some(Kind::Loopback);
@@ -105,7 +99,7 @@ impl Sampler {
             ..Sample::default()
         };
         let mut known = self.process.take();
-        for &Running { role, pid, is_ready } in running {
+        for &RunningJvm { role, pid, is_ready } in running {
             let (heap, paused) = hsperf::read_heap(Path::new("/tmp"), pid).unzip();
             sample.heaps.extend(heap.map(|heap| (role, pid, heap)));
             if role == self.plan.config.this_node().roles.name() {

@@ -1,4 +1,4 @@
-//! Takes over the JVMs of an earlier supervisor for `node`, whatever the configuration has become since their start.
+//! Takes over the JVMs of an earlier supervisor for the loop, whatever the configuration has become since their start.
 //!
 //! Effects: adopts and stops processes; reads the rendered properties of the controller; writes the records of runs.
 
@@ -12,7 +12,7 @@ use crate::jvm::{RunRecord, started};
 use crate::machine::background;
 use crate::model::{Priority, Role, RunId};
 use crate::plan::{self, MIGRATION_KEY, Plan, properties};
-use crate::supervisor::{Policy, Supervisor};
+use crate::supervisor::Policy;
 
 use super::reporter::Reporter;
 
@@ -21,7 +21,7 @@ pub(super) struct Adopted {
     /// The plan as the JVMs run with it.
     pub plan: Plan,
     /// The JVMs whose role the configuration no longer has.
-    removed: Vec<Role>,
+    pub removed: Vec<Role>,
 }
 
 /// Adopts the processes of `records`, which were started as `running` says.
@@ -78,10 +78,6 @@ impl Adopted {
             }
         }
         policy
-    }
-
-    pub(super) fn mark_removed(&self, supervisor: &mut Supervisor) {
-        self.removed.iter().for_each(|role| supervisor.remove_role(*role));
     }
 }
 

@@ -1,5 +1,5 @@
 //! Keeps in `state_dir` whether the last change of `kafka-node apply` is complete. After a restart the supervisor needs
-//! that just when it cannot read it: while ZooKeeper elects a leader (`supervisor::watchdog::election`). `node` owns it.
+//! that just when it cannot read it: while ZooKeeper elects a leader (`supervisor::watchdog::election`).
 //!
 //! Effects: looks for a file at the start, and creates or removes it through `saver`.
 

@@ -30,7 +30,7 @@ use crate::model::Priority;
 use crate::plan::Plan;
 use crate::report::history::History;
 
-use super::node::{Node, NodeEnd, SuccessorCheck};
+use super::event_loop::{EventLoop, NodeEnd, SuccessorCheck};
 use super::reporter::Reporter;
 use super::systemd;
 
@@ -70,7 +70,7 @@ pub fn run(plan: Plan, lock: NodeLock, check: SuccessorCheck) -> Result<NodeEnd,
     let heartbeat = Arc::new(AtomicU64::new(0));
     let notifier = systemd::start(Arc::clone(&heartbeat)).map_err(system("start the thread that notifies systemd"))?;
     let reporter = Reporter::open(Arc::clone(&plan), journal.clone(), history.clone(), notifier.clone(), heartbeat);
-    let end = run_loop(&runtime, async { Node::begin(plan, reporter.await?, check).await }, &journal);
+    let end = run_loop(&runtime, async { EventLoop::begin(plan, reporter.await?, check).await }, &journal);
     // Close the sockets and end the tasks before the lock is released, so that the next supervisor does not find them
     // still in use.
     runtime.shutdown_timeout(TASKS_LIMIT);
@@ -101,13 +101,13 @@ fn exit_cause(end: &Result<NodeEnd, StartError>) -> (&'static str, String) {
 
 fn run_loop(
     runtime: &Runtime,
-    begun: impl Future<Output = Result<Node, StartError>>,
+    begun: impl Future<Output = Result<EventLoop, StartError>>,
     journal: &Journal,
 ) -> Result<NodeEnd, StartError> {
-    let mut node = runtime.block_on(begun)?;
-    match catch_unwind(AssertUnwindSafe(|| runtime.block_on(node.run()))) {
+    let mut event_loop = runtime.block_on(begun)?;
+    match catch_unwind(AssertUnwindSafe(|| runtime.block_on(event_loop.run()))) {
         Ok(end) => {
-            runtime.block_on(node.close());
+            runtime.block_on(event_loop.close());
             Ok(end)
         }
         Err(_) => {

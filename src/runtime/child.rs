@@ -27,7 +27,9 @@ use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::deadline::Deadline;
 use crate::machine::{background, disk_trial, programs};
-use crate::model::{Denial, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask};
+use crate::model::{
+    ActionMode, Denial, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask,
+};
 use crate::recover::min_insync;
 use crate::space::{brake, catch_up, rescue};
 use crate::start_guard::survey::{self, Inquiry, Report};
@@ -246,8 +248,8 @@ impl Child {
         }
     }
 
-    pub(super) fn restore_min_insync(&self, is_watchdog_off: bool) -> Result<Vec<String>, String> {
-        match self.ask(Request::RestoreMinInsync { is_watchdog_off }) {
+    pub(super) fn restore_min_insync(&self, mode: ActionMode) -> Result<Vec<String>, String> {
+        match self.ask(Request::RestoreMinInsync { is_watchdog_off: mode == ActionMode::Reports }) {
             Reply::Restored(lines) => Ok(lines),
             other => Err(other.failure()),
         }

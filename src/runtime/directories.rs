@@ -1,5 +1,5 @@
 //! Log directories that the running broker has taken offline. The broker reports which ones; a check of the directories
-//! finds the reason and the solution. `probes` starts the check, and `node` adds the result to the status.
+//! finds the reason and the solution. `probes` starts the check, and the loop adds the result to the status.
 //!
 //! Effects: queries the broker, and the cluster through a child process; checks directories on a thread; writes each
 //! change to the log.

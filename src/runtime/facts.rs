@@ -1,28 +1,28 @@
 //! Measures what this node publishes for people on other nodes: the release of Kafka that runs, the free disk space,
-//! and pending restarts. `node` adds it to the presence.
+//! and pending restarts. The loop adds it to the presence.
 //!
-//! Effects: reads `/proc`, the sizes of file systems and the configuration, on a thread that may block; the clock.
+//! Effects: reads `/proc`, the sizes of file systems and the configuration, in a job that may block; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::checks::data_directories;
 use crate::config::Config;
 use crate::jvm::pending::{Comparison, compare};
-use crate::logs::lock;
-use crate::machine::background::{Pending, Worker};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::{chosen_file, release_of};
-use crate::model::{DiskFacts, NodeFacts};
+use crate::model::{DiskFacts, NodeFacts, Role};
 use crate::plan::{Plan, make};
 use crate::report::figures::{DiskFigures, disk};
+
+use super::jobs::{JobResult, Jobs, Kind};
 
 /// Time between two looks at the disks and the files. With ZooKeeper a change of the result costs a write.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -34,62 +34,94 @@ type Stamps = Vec<(PathBuf, Option<(u64, i64, i64)>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Facts {
-    /// The last result, and the JVM whose release it names.
-    measured: Arc<Mutex<(NodeFacts, Option<i32>)>>,
-    /// The JVMs and the files of the last comparison. It is repeated only if one of them has changed.
+    measured: NodeFacts,
+    /// The JVM whose release `measured` names.
+    measured_jvm: Option<i32>,
+    /// The JVMs of the last comparison. It is repeated only if one of them or one of its files has changed.
     compared: Option<Pids>,
-    stamps: Arc<Mutex<Stamps>>,
     due: Option<Deadline>,
-    /// Not a thread of the runtime: the supervisor would wait for that when it exits.
-    worker: Worker,
-    look: Option<Pending<()>>,
+}
+
+/// The result of one step of a measurement.
+pub(super) enum Measured {
+    Release { jvm: i32, release: String },
+    Pending { needs_reload: bool, needs_restart: Vec<Role> },
+    Disks { free_percent: Option<u8>, log_dirs: Vec<DiskFacts> },
 }
 
 impl Facts {
     /// What is known now. `jvm` is the process whose release counts.
     pub(super) fn current(&self, jvm: Option<i32>) -> NodeFacts {
-        let (facts, measured_jvm) = lock(&self.measured).clone();
-        NodeFacts { kafka_release: facts.kafka_release.filter(|_| measured_jvm == jvm), ..facts }
+        NodeFacts { kafka_release: self.release(jvm), ..self.measured.clone() }
+    }
+
+    pub(super) fn release(&self, jvm: Option<i32>) -> Option<String> {
+        if self.measured_jvm == jvm { self.measured.kafka_release.clone() } else { None }
     }
 
     /// Starts to measure what is unknown or old, unless the last measurement hangs.
-    pub(super) fn refresh(&mut self, jvm: Option<i32>, pids: Pids, plan: &Arc<Plan>) {
-        let new_jvm = jvm.filter(|_| self.current(jvm).kafka_release.is_none());
-        let (is_due, are_new) = (self.due.is_none_or(Deadline::is_over), self.compared != Some(pids));
-        if (new_jvm.is_none() && !is_due && !are_new) || self.look.as_ref().is_some_and(Pending::is_running) {
+    pub(super) fn refresh(&mut self, jobs: &mut Jobs, jvm: Option<i32>, pids: Pids, plan: &Arc<Plan>) {
+        let new_jvm = if self.release(jvm).is_none() { jvm } else { None };
+        let is_due = self.due.is_none_or(Deadline::is_over);
+        let are_new = self.compared != Some(pids);
+        if (new_jvm.is_none() && !is_due && !are_new) || jobs.is_running(Kind::Facts) {
             return;
         }
         if is_due {
             self.due = Some(Deadline::after(INTERVAL));
         }
         self.compared = Some(pids);
-        let (measured, stamps, plan) = (Arc::clone(&self.measured), Arc::clone(&self.stamps), Arc::clone(plan));
-        let measure = move || {
-            if let Some(release) = new_jvm.and_then(release_of) {
-                let mut measured = lock(&measured);
-                (measured.0.kafka_release, measured.1) = (Some(release), new_jvm);
+        let plan = Arc::clone(plan);
+        jobs.run_with(Kind::Facts, Stamps::new, move |stamps, results| {
+            // The next step may hang.
+            let mut send = |measured| {
+                results.add(JobResult::Facts(measured));
+                results.flush();
+            };
+            if let Some((jvm, release)) = new_jvm.zip(new_jvm.and_then(release_of)) {
+                send(Measured::Release { jvm, release });
             }
-            let mut stamps = lock(&stamps);
             if are_new || (is_due && stamps.iter().any(|(path, before)| stamp(path) != *before)) {
-                let (needs_reload, found) = pending(&plan.config, &mut stamps);
-                let facts = &mut lock(&measured).0;
-                (facts.needs_reload, facts.needs_restart) = (needs_reload, found.restarts());
+                let (needs_reload, found) = pending(&plan.config, stamps);
+                send(Measured::Pending { needs_reload, needs_restart: found.restarts() });
             }
             if is_due {
-                let disks: Vec<_> = own_directories(&plan).iter().filter_map(|path| disk(path)).collect();
-                let is_log_dir = |it: &&DiskFigures| plan.config.kafka.log_dirs.contains(&PathBuf::from(&it.path));
-                let facts = &mut lock(&measured).0;
-                facts.disk_free_percent = disks.iter().map(DiskFigures::free_percent).min();
-                facts.log_dirs = disks.iter().filter(is_log_dir).map(disk_facts).collect();
+                results.add(JobResult::Facts(measure_disks(&plan)));
             }
-        };
-        self.look = Some(self.worker.spawn(measure));
+        });
+    }
+
+    pub(super) fn note(&mut self, measured: Measured) {
+        let facts = &mut self.measured;
+        match measured {
+            Measured::Release { jvm, release } => {
+                facts.kafka_release = Some(release);
+                self.measured_jvm = Some(jvm);
+            }
+            Measured::Pending { needs_reload, needs_restart } => {
+                facts.needs_reload = needs_reload;
+                facts.needs_restart = needs_restart;
+            }
+            Measured::Disks { free_percent, log_dirs } => {
+                facts.disk_free_percent = free_percent;
+                facts.log_dirs = log_dirs;
+            }
+        }
     }
 }
 
 /// The data directories of all roles of this node.
 pub(super) fn own_directories(Plan { config, .. }: &Plan) -> Vec<PathBuf> {
     config.this_node().roles.iter().flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
+}
+
+fn measure_disks(plan: &Plan) -> Measured {
+    let disks: Vec<_> = own_directories(plan).iter().filter_map(|path| disk(path)).collect();
+    let is_log_dir = |it: &&DiskFigures| plan.config.kafka.log_dirs.contains(&PathBuf::from(&it.path));
+    Measured::Disks {
+        free_percent: disks.iter().map(DiskFigures::free_percent).min(),
+        log_dirs: disks.iter().filter(is_log_dir).map(disk_facts).collect(),
+    }
 }
 
 fn disk_facts(disk: &DiskFigures) -> DiskFacts {
@@ -158,12 +190,18 @@ mod tests {
         let jar = File::create(directory.path().join("kafka_2.13-3.9.1.jar")).expect("a jar");
         let mut child = Command::new("cat").stdin(Stdio::piped()).stdout(jar).spawn().expect("cat");
         let (jvm, mut facts) = (i32::try_from(child.id()).ok(), Facts::default());
-        let refresh = |facts: &mut Facts, jvm| {
-            facts.refresh(jvm, [None, None, jvm], &plan);
-            facts
-                .look
-                .take()
-                .map(|look| look.wait(Deadline::after(INTERVAL)).map(|()| facts.current(jvm)).expect("no panic"))
+        let mut jobs = Jobs::new();
+        let mut refresh = |facts: &mut Facts, jvm| {
+            facts.refresh(&mut jobs, jvm, [None, None, jvm], &plan);
+            let has_begun = jobs.is_running(Kind::Facts);
+            while jobs.is_running(Kind::Facts) {
+                for result in jobs.wait() {
+                    if let JobResult::Facts(measured) = result {
+                        facts.note(measured);
+                    }
+                }
+            }
+            has_begun.then(|| facts.current(jvm))
         };
         let down = refresh(&mut facts, None).expect("a measurement");
         let (running, again) = (refresh(&mut facts, jvm), refresh(&mut facts, jvm));

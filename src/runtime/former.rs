@@ -1,5 +1,5 @@
 //! Knows with which plan each JVM starts: the configured one, or the former one if `supervisor::fallback` has gone
-//! back. Also records the settings with which a JVM becomes ready (`jvm::former`). `node` owns it.
+//! back. Also records the settings with which a JVM becomes ready (`jvm::former`). The loop owns it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

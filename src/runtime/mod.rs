@@ -1,7 +1,6 @@
-//! The loop that connects the pure supervisor with the outside world: it executes the supervisor's actions, and returns
-//! their results as events.
+//! Connects the pure `node::Node` with the outside world: executes its outputs, and returns their results as inputs.
 //!
-//! Entry point: [`run`]. Not here: decisions (`supervisor`).
+//! Entry point: [`run`]. Start reading at `event_loop`. Not here: decisions (`node`, `supervisor`).
 
 mod adoption;
 mod applied;
@@ -9,28 +8,24 @@ mod before_start;
 mod begin;
 mod certificates;
 pub(crate) mod child;
-mod damaged;
 mod directories;
 mod disks;
+mod event_loop;
 mod facts;
 mod follower;
 mod former;
-mod min_insync;
-mod node;
+mod jobs;
 mod notices;
 mod old_port;
 mod orphans;
-mod power_cut;
 mod probes;
 mod questions;
 mod reporter;
-mod resources;
 mod restart_watch;
 mod safety_metric;
 mod saver;
 mod secrets;
 mod shared_documents;
-mod shortages;
 mod signal;
 mod space;
 pub mod systemd;
@@ -40,7 +35,7 @@ mod watchdog;
 mod write_back;
 
 pub(crate) use begin::{exec_successor, run};
-pub use node::{Before, NodeEnd, SuccessorCheck};
+pub use event_loop::{Before, NodeEnd, SuccessorCheck};
 pub(crate) use orphans::keep_orphans_running;
 pub use orphans::{Obstacle, OrphansEnd};
 pub(crate) use shared_documents::fulfil;

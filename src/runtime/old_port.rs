@@ -1,26 +1,27 @@
-//! Watches who connects to the closing ports of this node's broker. `node` adds the result to the presence.
+//! Watches who connects to the closing ports of this node's broker. The loop adds the result to the presence.
 //!
-//! Effects: reads the socket table and a file in `state_dir`, on a thread that may block; writes that file.
+//! Effects: reads the socket table and a file in `state_dir`, in a job that may block; writes that file.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::{Config, Endpoint};
 use crate::jvm::acceptor::AcceptorLog;
 use crate::logs::entries::Journal;
-use crate::logs::lock;
 use crate::machine::atomic_write::{Durability, write_whole};
-use crate::machine::background::{Pending, Worker, spawn};
+use crate::machine::background::spawn;
 use crate::machine::clock::unix_seconds;
 use crate::machine::deadline::Deadline;
 use crate::machine::sockets;
 use crate::model::PortClients;
 
+use super::jobs::{JobResult, Jobs, Kind};
 use super::saver::Saver;
 
 const FILE: &str = "old-port-clients";
@@ -32,19 +33,26 @@ const SAVE_PAUSE: u64 = 300;
 const WRITE_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) struct OldPortWatch {
-    record: Arc<Record>,
+    record: Record,
     saver: Saver<PortClients>,
     due: Option<Deadline>,
-    worker: Worker,
-    look: Option<Pending<()>>,
+}
+
+/// What a job has read.
+pub(super) struct Look {
+    /// The file of an earlier supervisor. Only the first look reads it.
+    stored: Option<PortClients>,
+    open: BTreeSet<IpAddr>,
+    /// In seconds since 1970.
+    at: u64,
 }
 
 struct Record {
     ports: Vec<u16>,
     state_dir: PathBuf,
     log: Arc<AcceptorLog>,
-    /// `None` before the first look. It is never locked during a read or a write.
-    state: Mutex<Option<State>>,
+    /// `None` before the first look.
+    state: Option<State>,
 }
 
 #[derive(Default)]
@@ -65,46 +73,61 @@ impl OldPortWatch {
             return None;
         }
         let saver = Saver::new(state_dir.clone(), write, PortClients::default(), journal);
-        let record = Arc::new(Record { ports, state_dir, log, state: Mutex::default() });
-        Some(OldPortWatch { record, saver, due: None, worker: Worker::default(), look: None })
+        Some(OldPortWatch { record: Record { ports, state_dir, log, state: None }, saver, due: None })
     }
 
     pub(super) fn published(&self) -> Option<PortClients> {
-        lock(&self.record.state).as_ref().map(|state| state.published.0.clone())
+        self.record.state.as_ref().map(|state| state.published.0.clone())
     }
 
     /// Starts a look if one is due. `running` is the configuration with which the broker runs.
-    pub(super) fn refresh(&mut self, running: &Config) {
+    pub(super) fn refresh(&mut self, jobs: &mut Jobs, running: &Config) {
         let mut listeners = running.this_node().listeners.iter();
         let is_client = listeners.any(|it| it.between_brokers && self.record.ports.contains(&it.bind.port));
-        if is_client || !self.due.is_none_or(Deadline::is_over) || self.look.as_ref().is_some_and(Pending::is_running) {
+        if is_client || !self.due.is_none_or(Deadline::is_over) || jobs.is_running(Kind::OldPort) {
             return;
         }
         self.due = Some(Deadline::after(INTERVAL));
         let bound = Vec::from_iter(running.this_node().listeners.iter().map(|listener| &listener.bind));
         let addresses = Vec::from_iter(self.record.ports.iter().map(|port| address_of(*port, &bound)));
-        let (record, saver) = (Arc::clone(&self.record), self.saver.clone());
-        let look = move || record.look(&addresses, unix_seconds(), |seen| saver.save(seen));
-        self.look = Some(self.worker.spawn(look));
+        let file = self.record.unread_file();
+        jobs.run(Kind::OldPort, move |results| {
+            results.add(JobResult::OldPort(Look::take(file, &addresses, unix_seconds())))
+        });
+    }
+
+    pub(super) fn note(&mut self, look: Look) {
+        self.record.add(look, |seen| self.saver.save(seen));
     }
 
     /// Saves everything for the next supervisor.
     pub(super) async fn close(self) {
-        let Some(State { mut seen, .. }) = lock(&self.record.state).take() else { return };
+        let Some(State { mut seen, .. }) = self.record.state else { return };
         seen.add(self.record.log.take(), &[].into(), unix_seconds());
         self.saver.save(seen);
         self.saver.settle(WRITE_LIMIT).await;
     }
 }
 
-impl Record {
+impl Look {
     /// Blocks.
-    fn look(&self, addresses: &[SocketAddr], now: u64, save: impl FnOnce(PortClients)) {
-        let is_first = lock(&self.state).is_none();
-        let (first, open) = (is_first.then(|| self.load(now)), sockets::clients(addresses));
-        let mut state = lock(&self.state);
-        *state = state.take().or(first);
-        let Some(State { seen, published, saved }) = &mut *state else { return };
+    fn take(file: Option<PathBuf>, addresses: &[SocketAddr], at: u64) -> Look {
+        let stored = file.and_then(|file| serde_json::from_slice(&fs::read(file).ok()?).ok());
+        Look { stored, open: sockets::clients(addresses), at }
+    }
+}
+
+impl Record {
+    fn unread_file(&self) -> Option<PathBuf> {
+        self.state.is_none().then(|| self.state_dir.join(FILE))
+    }
+
+    fn add(&mut self, Look { stored, open, at: now }: Look, save: impl FnOnce(PortClients)) {
+        let State { seen, published, saved } = self.state.get_or_insert_with(|| {
+            // Without a usable file the watch begins again.
+            let new = PortClients { ports: self.ports.clone(), since: now, ..PortClients::default() };
+            State { seen: stored.filter(|it| it.ports == self.ports).unwrap_or(new), ..State::default() }
+        });
         seen.add(self.log.take(), &open, now);
         let is_due = |(earlier, at): &(PortClients, u64), pause| seen.adds_to(earlier) || now.abs_diff(*at) >= pause;
         if !seen.is_like(&published.0) && is_due(published, PUBLISH_PAUSE) {
@@ -114,13 +137,6 @@ impl Record {
             *saved = (seen.clone(), now);
             save(seen.clone());
         }
-    }
-
-    /// Without a usable file the watch begins again. Blocks.
-    fn load(&self, now: u64) -> State {
-        let stored = fs::read(self.state_dir.join(FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok());
-        let new = PortClients { ports: self.ports.clone(), since: now, ..PortClients::default() };
-        State { seen: stored.filter(|it: &PortClients| it.ports == self.ports).unwrap_or(new), ..State::default() }
     }
 }
 
@@ -156,26 +172,27 @@ mod tests {
             ports: vec![port],
             state_dir: dir.path().into(),
             log: Arc::new(AcceptorLog::new(vec![port])),
-            state: Mutex::default(),
+            state: None,
         };
         let mut writes = Vec::new();
-        let mut look = |record: &Record, now| {
+        let mut look = |record: &mut Record, now| {
             let addresses = [SocketAddr::new(at.ip(), record.ports[0])];
-            record.look(&addresses, now, |seen| writes.push(write(dir.path(), &seen).map(|()| now).expect("written")));
-            let seen = lock(&record.state).as_ref().expect("a state").published.0.clone();
+            let look = Look::take(record.unread_file(), &addresses, now);
+            record.add(look, |seen| writes.push(write(dir.path(), &seen).map(|()| now).expect("written")));
+            let seen = record.state.as_ref().expect("a state").published.0.clone();
             (seen.since, seen.clients)
         };
         let client = |connected, last_seen| vec![PortClient { address: at.ip(), connected, last_seen }];
-        let first = record(at.port());
-        assert_eq!(look(&first, 1000), (1000, vec![]));
+        let mut first = record(at.port());
+        assert_eq!(look(&mut first, 1000), (1000, vec![]));
         let connection = (TcpStream::connect(at).expect("connected"), server.accept().expect("accepted"));
         for now in [1010, 1100, 1310] {
-            assert_eq!(look(&first, now), (1000, client(true, 1010)));
+            assert_eq!(look(&mut first, now), (1000, client(true, 1010)));
         }
         drop(connection);
-        assert_eq!(look(&first, 1320), (1000, client(false, 1310)));
-        assert_eq!(look(&record(at.port()), 2000), (1000, client(false, 1310)));
-        assert_eq!(look(&record(1), 3000), (3000, vec![]), "another port");
+        assert_eq!(look(&mut first, 1320), (1000, client(false, 1310)));
+        assert_eq!(look(&mut record(at.port()), 2000), (1000, client(false, 1310)));
+        assert_eq!(look(&mut record(1), 3000), (3000, vec![]), "another port");
         assert_eq!(writes, [1000, 1010, 1310, 2000, 3000]);
     }
 

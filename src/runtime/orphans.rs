@@ -31,7 +31,7 @@ use crate::machine::processes::command_line;
 use crate::model::Role;
 use crate::plan::properties::parse;
 
-use super::node::{Before, SuccessorCheck};
+use super::event_loop::{Before, SuccessorCheck};
 use super::signal::{SignalRequest, Signals};
 use super::systemd;
 

@@ -1,5 +1,5 @@
 //! Queries the services, the machine and the cluster for the supervisor. Each query (a probe) is a separate task
-//! with a time limit, and `node` receives its answer as an event. At most one probe of each kind is in progress.
+//! with a time limit, and the loop receives its answer as an event. At most one probe of each kind is in progress.
 //!
 //! Effects: TCP connections, a task for each probe, a thread for each probe that blocks, a child process for the safety
 //! check.
@@ -25,23 +25,19 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::succession::Attempts;
-use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
-use crate::cluster::store::{REQUEST_TIMEOUT, Store};
+use crate::cluster::store::Store;
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
 use crate::jvm::hsperf;
 use crate::logs::Losses;
 use crate::logs::entries::Journal;
-use crate::machine::background::{self, spawn_blocking};
+use crate::machine::background::spawn_blocking;
 use crate::machine::disks::Disks;
 use crate::machine::process_counters;
 use crate::machine::reboot;
 use crate::membership::voters::replace;
-use crate::model::{
-    ChangeSeen, LossKind, Moment, NodeName, Presence, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen,
-};
+use crate::model::{ChangeSeen, LossKind, NodeName, Priority, ProcessState, Progress, Role, RunId, UpgradeSeen};
 use crate::plan::Plan;
 use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
@@ -51,8 +47,8 @@ use super::certificates::WatchedCertificates;
 use super::child::Child;
 use super::directories::FailedDirectories;
 use super::disks;
+use super::event_loop::{Before, SuccessorCheck};
 use super::follower::Follower;
-use super::node::{Before, SuccessorCheck};
 use super::questions::QuestionWatch;
 use super::shared_documents::{SharedDocuments, topic_of};
 use super::turns::LastHolder;
@@ -95,7 +91,6 @@ pub struct Probes {
     probed: Arc<Lock<disks::Directories>>,
     awaited_turn: Arc<Lock<Option<Instant>>>,
     last_holder: Arc<Lock<LastHolder>>,
-    resignations: Attempts,
     pub directories: FailedDirectories,
     pub certificates: WatchedCertificates,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
@@ -148,7 +143,6 @@ impl Probes {
             probed: Arc::default(),
             awaited_turn: Arc::default(),
             last_holder: Arc::default(),
-            resignations: Attempts::default(),
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
                     .into_iter()
@@ -343,33 +337,14 @@ impl Probes {
         self.questions.renew(self.shared_documents());
     }
 
-    /// Starts [`Store::maintain`], if the shared documents are in a topic.
-    pub(super) fn maintain_topics(&self, is_watchdog_off: bool) {
-        if let Some(store) = self.topic.clone() {
-            tokio::spawn(async move { store.maintain(is_watchdog_off, REQUEST_TIMEOUT).await });
-        }
+    /// The store of the shared documents, if they are in a topic.
+    pub(super) fn topic(&self) -> Option<Arc<Store>> {
+        self.topic.clone()
     }
 
-    /// Lets another broker lead the topic of the presences, if this node's broker does and its `presence` has a slowdown.
-    pub(super) fn resign_if_slow(&mut self, presence: &Presence, is_watchdog_off: bool, now: Moment) {
-        let is_slow = presence.facts.iter().flat_map(|facts| &facts.shortages).any(|it| it.is_slowdown());
-        let leads = matches!(self.topic.as_deref(), Some(Store::Topic(topic)) if topic.leads_presences());
-        if !is_slow || !leads || !self.resignations.begin(now) {
-            return;
-        }
-        if is_watchdog_off {
-            tracing::info!(
-                "the watchdog is off; otherwise another broker would lead {PRESENCE_TOPIC} for this slow one"
-            );
-            return;
-        }
-        let child = self.child.clone();
-        // Not a thread of the runtime: the supervisor would wait for it when it exits.
-        drop(background::spawn(move || match child.resign() {
-            Ok(Some(broker)) => tracing::info!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow"),
-            Ok(None) => {}
-            Err(error) => tracing::warn!("cannot move the leader of {PRESENCE_TOPIC} from this slow node: {error}"),
-        }));
+    /// Whether this node's broker leads the topic of the presences, as last read.
+    pub(super) fn leads_presences(&self) -> bool {
+        matches!(self.topic.as_deref(), Some(Store::Topic(topic)) if topic.leads_presences())
     }
 
     /// The KRaft controllers, if the cluster has no ZooKeeper.

@@ -1,5 +1,5 @@
 //! The interface of the node to operators and systemd: control socket, signals, notices, READY and STATUS, heartbeat.
-//! Sending a message never blocks. The loop in `node` owns it.
+//! Sending a message never blocks. The loop owns it.
 //!
 //! Effects: the socket, signals and the heartbeat, and the wall clock for notices.
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kafka_node_core::node::TICK;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -36,8 +37,6 @@ use super::child::Child;
 use super::signal::Signals;
 use super::systemd::Notifier;
 
-/// Maximum time between two iterations of the loop. The pings for systemd's watchdog depend on it.
-const HEARTBEAT: Duration = Duration::from_secs(4);
 /// Number of notices to keep for `status`.
 const KEPT_NOTICES: usize = 50;
 /// Maximum number of queued requests. Further requests wait on their own connections.
@@ -87,7 +86,7 @@ impl Reporter {
         tokio::spawn(control.serve(sender));
         // The ticks stay in step with the probes, so that an idle node wakes up once for both.
         let clock = Clock::start();
-        let mut tick = interval(HEARTBEAT);
+        let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let variables = plan.services.iter().flat_map(|service| &service.environment);
         let tag = variables.filter(|(key, _)| key == NODE_TAG).map(|(_, tag)| tag.clone()).next();

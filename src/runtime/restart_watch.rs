@@ -1,14 +1,14 @@
-//! Warns while the JVMs still run that they would not return from a crash. `node` adds that to the shortages.
+//! Warns while the JVMs still run that they would not return from a crash. The node adds that to its shortages.
 //!
 //! Each look is cheap. Only after a file that a JVM reads at its start has changed does `preflight` let Java judge.
 //!
-//! Effects: through `jvm::renewal`, `jvm::inputs` and `preflight`, on a thread that may block.
+//! Effects: through `jvm::renewal`, `jvm::inputs` and `preflight`, in a job that may block.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_node_core::node::Reading;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -16,14 +16,13 @@ use crate::checks::{Finding, Weight};
 use crate::jvm::inputs::Inputs;
 use crate::jvm::installation::missing_file;
 use crate::jvm::renewal::renewed;
-use crate::logs::lock;
-use crate::machine::background::{Pending, Worker};
 use crate::machine::deadline::Deadline;
 use crate::model::{Role, Shortage};
 use crate::plan::{Plan, ServiceSpec};
 use crate::preflight::{Examiner, Occasion, examine};
 
 use super::child::ask_in_child;
+use super::jobs::{JobResult, Jobs, Kind};
 
 /// Time between two looks that no operator has requested.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -43,16 +42,18 @@ pub(super) struct Jvm {
 
 #[derive(Default)]
 pub(super) struct RestartWatch {
-    warnings: Arc<Mutex<BTreeMap<Role, Shortage>>>,
-    /// Only the thread locks it.
-    verdicts: Arc<Mutex<BTreeMap<Role, Verdict>>>,
     /// The last look has found files that Java has not judged yet.
-    has_changes: Arc<AtomicBool>,
+    has_changes: bool,
     /// The JVMs of the last look.
     pids: Vec<i32>,
     due: Option<Deadline>,
-    worker: Worker,
-    look: Option<Pending<()>>,
+    /// The request for the status that waits for the present look.
+    request: Option<oneshot::Sender<Vec<Shortage>>>,
+}
+
+/// Follows the warnings of a look.
+pub(super) struct Look {
+    has_changes: bool,
 }
 
 /// What is known about the files of one JVM.
@@ -71,61 +72,55 @@ enum State {
 
 impl RestartWatch {
     /// Looks at the machine if that is due, if a JVM is new, or while files change.
-    pub(super) fn refresh(&mut self, jvms: Vec<Jvm>) {
+    pub(super) fn refresh(&mut self, jobs: &mut Jobs, jvms: Vec<Jvm>) {
         let has_new_jvm = jvms.iter().any(|jvm| !self.pids.contains(&jvm.pid));
-        if self.due.is_none_or(Deadline::is_over) || has_new_jvm || self.has_changes.load(Ordering::Relaxed) {
-            self.start_look(jvms);
+        if self.due.is_none_or(Deadline::is_over) || has_new_jvm || self.has_changes {
+            self.start_look(jobs, jvms);
         }
     }
 
-    /// Looks at the machine now. The result is the present warnings, or the last ones if the look takes long.
-    pub(super) fn ask(&mut self, jvms: Vec<Jvm>) -> impl Future<Output = Vec<Shortage>> + use<> {
-        let running = Vec::from_iter(jvms.iter().map(|jvm| jvm.role));
-        let (ended, warnings) = (self.start_look(jvms), Arc::clone(&self.warnings));
-        async move {
-            if let Some(ended) = ended {
-                let _ = timeout(ANSWER_LIMIT, ended).await;
-            }
-            of_running(&warnings, |role| running.contains(&role))
+    /// Looks at the machine now. The result is the present warnings; `None` if the look takes long, or cannot start.
+    pub(super) fn ask(
+        &mut self,
+        jobs: &mut Jobs,
+        jvms: Vec<Jvm>,
+    ) -> impl Future<Output = Option<Vec<Shortage>>> + use<> {
+        let (request, warnings) = oneshot::channel();
+        if self.start_look(jobs, jvms) {
+            self.request = Some(request);
+        }
+        async move { timeout(ANSWER_LIMIT, warnings).await.ok()?.ok() }
+    }
+
+    /// `shortages` are those of the node, which has the warnings of this look by now.
+    pub(super) fn note(&mut self, look: Look, shortages: Vec<Shortage>) {
+        self.has_changes = look.has_changes;
+        if let Some(request) = self.request.take() {
+            let _ = request.send(shortages.into_iter().filter(is_warning).collect());
         }
     }
 
-    /// The last warnings. A JVM that is down has a reason to wait instead.
-    pub(super) fn shortages(&self, runs: impl Fn(Role) -> bool) -> Vec<Shortage> {
-        of_running(&self.warnings, runs)
-    }
-
-    /// `None` if the last look has not ended.
-    fn start_look(&mut self, jvms: Vec<Jvm>) -> Option<oneshot::Receiver<()>> {
-        if jvms.is_empty() || self.look.as_ref().is_some_and(Pending::is_running) {
-            return None;
+    /// Returns whether a look has started.
+    fn start_look(&mut self, jobs: &mut Jobs, jvms: Vec<Jvm>) -> bool {
+        if jvms.is_empty() || jobs.is_running(Kind::Restart) {
+            return false;
         }
         self.due = Some(Deadline::after(INTERVAL));
         self.pids = jvms.iter().map(|jvm| jvm.pid).collect();
-        let (warnings, verdicts) = (Arc::clone(&self.warnings), Arc::clone(&self.verdicts));
-        let has_changes = Arc::clone(&self.has_changes);
-        let (end, ended) = oneshot::channel();
-        self.look = Some(self.worker.spawn(move || {
-            let mut verdicts = lock(&verdicts);
-            for jvm in &jvms {
-                let warning = warning_about(jvm, &mut verdicts);
-                let mut warnings = lock(&warnings);
-                warnings.remove(&jvm.role);
-                warnings.extend(warning.map(|warning| (jvm.role, warning)));
-            }
+        jobs.run_with(Kind::Restart, BTreeMap::new, move |verdicts, results| {
+            let warnings = jvms.iter().filter_map(|jvm| Some((jvm.role, warning_about(jvm, verdicts)?)));
+            results.add(Reading::RestartWarnings(warnings.collect()));
             let mut states = jvms.iter().filter_map(|jvm| verdicts.get(&jvm.role)).map(|verdict| &verdict.state);
-            has_changes.store(states.any(|state| matches!(state, State::Changed { .. })), Ordering::Relaxed);
-            let _ = end.send(());
-        }));
-        Some(ended)
+            let has_changes = states.any(|state| matches!(state, State::Changed { .. }));
+            results.add(JobResult::Restart(Look { has_changes }));
+        });
+        true
     }
 }
 
-/// A cause that two JVMs share is said once.
-fn of_running(warnings: &Mutex<BTreeMap<Role, Shortage>>, runs: impl Fn(Role) -> bool) -> Vec<Shortage> {
-    let mut found = Vec::from_iter(lock(warnings).iter().filter(|(role, _)| runs(**role)).map(|(_, it)| it.clone()));
-    found.dedup();
-    found
+/// Whether `shortage` is one of this watch.
+pub(super) fn is_warning(shortage: &Shortage) -> bool {
+    shortage.code == Shortage::RESTART_FAILS
 }
 
 /// Blocks.

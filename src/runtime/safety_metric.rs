@@ -1,15 +1,12 @@
 //! Runs the safety check for the metrics, after a scrape. Each check starts a process that reads the whole cluster, so
 //! the nodes of a large cluster repeat it less often, unless they see a change.
 //!
-//! Effects: child processes, on a thread; the clock.
+//! Effects: child processes, in a job; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::logs::lock;
-use crate::machine::background::spawn_blocking;
 use crate::machine::clock::rfc3339_millis;
 use crate::model::SafetyOutcome;
 use crate::report::figures::SafetyFigures;
@@ -17,6 +14,7 @@ use crate::supervisor::{NodeView, SAFETY_LIMIT};
 
 use super::begin;
 use super::child::Child;
+use super::jobs::{JobResult, Jobs, Kind};
 
 /// The least time between two checks of one node.
 const INTERVAL: Duration = Duration::from_secs(300);
@@ -28,7 +26,7 @@ type Signs = (Option<bool>, usize);
 
 #[derive(Debug, Default)]
 pub(super) struct SafetyMetric {
-    figures: Arc<Mutex<Option<SafetyFigures>>>,
+    figures: Option<SafetyFigures>,
     refreshed: Option<Instant>,
     checked: Option<(Instant, Signs)>,
 }
@@ -36,12 +34,16 @@ pub(super) struct SafetyMetric {
 impl SafetyMetric {
     /// The result of the last check.
     pub(super) fn last(&self) -> Option<SafetyFigures> {
-        lock(&self.figures).clone()
+        self.figures.clone()
+    }
+
+    pub(super) fn note(&mut self, figures: SafetyFigures) {
+        self.figures = Some(figures);
     }
 
     /// Starts a check if one is due in a cluster of this many `nodes`.
-    pub(super) fn refresh(&mut self, view: &NodeView, nodes: usize, child: &Child) {
-        if self.refreshed.is_some_and(|at| at.elapsed() < INTERVAL) {
+    pub(super) fn refresh(&mut self, jobs: &mut Jobs, view: &NodeView, nodes: usize, child: &Child) {
+        if self.refreshed.is_some_and(|at| at.elapsed() < INTERVAL) || jobs.is_running(Kind::SafetyMetric) {
             return;
         }
         self.refreshed = Some(Instant::now());
@@ -56,8 +58,8 @@ impl SafetyMetric {
         if standing.is_none() {
             self.checked = Some((Instant::now(), signs));
         }
-        let (figures, child) = (Arc::clone(&self.figures), child.clone());
-        spawn_blocking(move || {
+        let child = child.clone();
+        jobs.run(Kind::SafetyMetric, move |results| {
             let check = standing.unwrap_or_else(|| {
                 let at = rfc3339_millis(SystemTime::now());
                 let denials = match child.gate(false, SAFETY_LIMIT) {
@@ -67,7 +69,7 @@ impl SafetyMetric {
                 SafetyFigures { at, denials, restart_needed: None }
             });
             let restart_needed = begin::restart_needed();
-            *lock(&figures) = Some(SafetyFigures { restart_needed, ..check });
+            results.add(JobResult::SafetyMetric(SafetyFigures { restart_needed, ..check }));
         });
     }
 }

@@ -38,8 +38,8 @@ use crate::upgrade::stages::document::UpgradeDoc;
 use crate::upgrade::work::choose::choose;
 
 use super::child::Child;
+use super::event_loop::{Before, SuccessorCheck};
 use super::follower::Follower;
-use super::node::{Before, SuccessorCheck};
 use super::turns::{FENCINGS, LastHolder, RESTARTS, next_request};
 
 /// The time limit of a request to the topic.

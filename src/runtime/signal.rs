@@ -1,5 +1,5 @@
 //! Signals to the supervisor, with their sender. SIGTERM and SIGINT request a stop, SIGHUP a reload. The loops in
-//! `node` and `orphans` receive them.
+//! `event_loop` and `orphans` receive them.
 //!
 //! No signal is lost when the program replaces itself. All threads block these signals, except one that lives as long
 //! as [`Signals`]. Before and after that, a signal stays pending in the kernel, which keeps it across an `exec`.

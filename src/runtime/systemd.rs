@@ -1,7 +1,7 @@
 //! The notify thread sends READY, STATUS, STOPPING and WATCHDOG to systemd. It sends WATCHDOG only while the loop is
 //! making progress.
 //!
-//! Sending can block while systemd does not read, so the supervisor's loop (`node`) only queues its notifications.
+//! Sending can block while systemd does not read, so the supervisor's loop only queues its notifications.
 //! Systemd 219 supports these four and silently ignores others such as EXTEND_TIMEOUT_USEC
 //! (`docs/development/facts.md`).
 //!

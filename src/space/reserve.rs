@@ -33,13 +33,19 @@ const RETRY_AFTER: Duration = Duration::from_secs(3600);
 static FAILED: Mutex<BTreeMap<PathBuf, Deadline>> = Mutex::new(BTreeMap::new());
 
 /// Makes or removes the reserve of the file system with these data `directories`, if that is due. Blocks.
-pub(crate) fn maintain(config: &Config, directories: &[PathBuf], size: u64, free: u64, may_create: bool) -> Reserve {
+pub(crate) fn maintain(
+    config: &Config,
+    setting: ReserveSize,
+    directories: &[PathBuf],
+    room: Room,
+    may_create: bool,
+) -> Reserve {
     let is_scratch = || config.is_trial() || directories.iter().all(|it| shares_temporary_disk(it));
-    let setting = match config.disks.reserve {
+    let setting = match setting {
         ReserveSize::Auto if is_scratch() => ReserveSize::Off,
         setting => setting,
     };
-    maintain_as(setting, directories, Room { size, free, free_inodes: None }, may_create)
+    maintain_as(setting, directories, room, may_create)
 }
 
 fn maintain_as(setting: ReserveSize, directories: &[PathBuf], mut room: Room, may_create: bool) -> Reserve {

@@ -4,64 +4,39 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use serde::{Deserialize, Serialize};
+use kafka_node_core::write_back::last_run::LastRun;
 
 use crate::logs::lock;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::clock::unix_millis;
 use crate::machine::disks::stamp_of;
-use crate::model::Gap;
 use crate::start_guard::disks::CLEAN_STOP;
 
-use super::cut::{self, Traces};
+use super::cut::Traces;
 use super::{kernel, mark};
 
 const FILE: &str = "last-run";
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct LastRun {
-    /// When the broker was ready, in milliseconds since 1970.
-    began: u64,
-    /// The log directories that may have unwritten records, each with its [`kernel::page_cache`].
-    caches: BTreeMap<PathBuf, String>,
-    pub gap: Option<Gap>,
-    /// `gap` began with a power cut, and that has not been compared with the other nodes yet.
-    pub is_unjudged: bool,
-}
-
 /// Call it before the next probe of the disks, which overwrites the last sign of life.
 pub(crate) fn note_start(state_dir: &Path, log_dirs: &[PathBuf]) {
-    change(state_dir, |run| match &mut run.gap {
-        Some(gap) if gap.until.is_none() || run.is_unjudged => gap.until = None,
-        _ if run.began == 0 => {}
-        _ => {
-            let traces = log_dirs.iter().map(|directory| Traces {
-                is_cut: run.caches.get(directory).is_some_and(|cache| *cache != kernel::page_cache(directory))
-                    && !directory.join(CLEAN_STOP).exists(),
-                probed: stamp_of(directory),
-                synced: mark::read(directory),
-            });
-            let gap = cut::gap(&Vec::from_iter(traces), run.began, kernel::own_delay());
-            (run.gap, run.is_unjudged) = (Some(gap), gap.unwritten_since.is_some());
-        }
-    });
+    let traces = |run: &LastRun, directory: &PathBuf| Traces {
+        is_cut: run.cache_of(directory).is_some_and(|cache| cache != kernel::page_cache(directory))
+            && !directory.join(CLEAN_STOP).exists(),
+        probed: stamp_of(directory),
+        synced: mark::read(directory),
+    };
+    let read_traces = |run: &LastRun| log_dirs.iter().map(|directory| traces(run, directory)).collect();
+    change(state_dir, |run| run.note_start(read_traces, kernel::own_delay()));
 }
 
 /// The broker is ready, or was adopted. A power cut can take records from the directories `at_risk`.
 pub(crate) fn note_ready(state_dir: &Path, at_risk: &[PathBuf]) -> LastRun {
     let caches = at_risk.iter().map(|directory| (directory.clone(), kernel::page_cache(directory))).collect();
-    change(state_dir, |run| {
-        (run.began, run.caches) = (unix_millis().unsigned_abs(), caches);
-        if let Some(gap) = &mut run.gap {
-            gap.until.get_or_insert(run.began);
-        }
-    })
+    change(state_dir, |run| run.note_ready(unix_millis().unsigned_abs(), caches))
 }
 
 pub(crate) fn note_judged(state_dir: &Path) {
@@ -94,7 +69,8 @@ mod tests {
         note_start(state_dir, &log_dirs);
         assert_eq!(note_ready(state_dir, &log_dirs).gap, None);
         if reboots {
-            change(state_dir, |run| run.caches.values_mut().for_each(|cache| *cache = "an earlier boot".into()));
+            let caches = [(dir.path().to_owned(), "an earlier boot".to_owned())].into();
+            change(state_dir, |run| run.note_ready(unix_millis().unsigned_abs(), caches));
         }
         if stops_cleanly {
             fs::write(dir.path().join(CLEAN_STOP), "").unwrap();

@@ -11,4 +11,4 @@ mod partition;
 mod write_errors;
 pub(crate) mod writer;
 
-pub(crate) use kafka_node_core::write_back::{cut, mode, pace, risk};
+pub(crate) use kafka_node_core::write_back::{cut, pace, risk};

@@ -19,8 +19,8 @@ use kafka_node::cluster::store::Store;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::config;
 use kafka_node::model::{
-    BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, TOKEN_WITHHELD,
-    TokenOutcome, WatchdogOff,
+    ActionMode, BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState,
+    TOKEN_WITHHELD, TokenOutcome, WatchdogOff,
 };
 use kafka_node::upgrade::settings::apply;
 use kafka_node::upgrade::stages::document::UpgradeDoc;
@@ -260,11 +260,11 @@ async fn documents_are_shared_in_a_topic() {
     };
     until("no segment.bytes", async || stored(None).await).await;
     // The broker learns of changes in their order, so this later one shows that there was none before.
-    one.maintain(true, LIMIT).await;
+    one.maintain(ActionMode::Reports, LIMIT).await;
     let later = Alteration { resource: resource.clone(), values: [("flush.ms", Some("7".to_owned()))].into() };
     BrokerClient::new("127.0.61.1:9092".into()).alter(&[later], LIMIT).await.expect("changed");
     until("no segment.bytes while the watchdog is off", async || stored(None).await?.remove("flush.ms")).await;
-    one.maintain(false, LIMIT).await;
+    one.maintain(ActionMode::Acts, LIMIT).await;
     let corrected = until("small segments", async || stored(Some("1048576")).await).await;
     assert_eq!([&corrected["delete.retention.ms"], &corrected["flush.messages"]], ["5", "1"]);
 

@@ -159,7 +159,7 @@ fn service(
         ),
     };
     if role == Role::Controller && bridge.is_some() && zookeeper.is_none() {
-        // A controller restarts when this property changes or disappears (`runtime::node`).
+        // A controller restarts when this property changes or disappears (`runtime::adoption`).
         let why = "the migration to KRaft has ended; the next step of the upgrade restarts this controller with the Kafka version that the brokers already run";
         properties.own(MIGRATION_KEY, "false", why);
     }

@@ -29,7 +29,9 @@ pub(crate) mod topic;
 pub(crate) mod watchdog;
 pub(crate) mod znodes;
 
-pub use kafka_node_core::cluster::store::{claims, last_known, origin, presences, succession, tail, topic_settings};
+pub use kafka_node_core::cluster::store::{
+    REQUEST_TIMEOUT, claims, last_known, origin, presences, succession, tail, topic_settings,
+};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,8 +47,8 @@ use crate::machine::background::{Boxed, unboxed};
 use crate::machine::deadline::Deadline;
 use crate::model::ChangeSeen;
 use crate::model::{
-    BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome, SharedState,
-    StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
+    ActionMode, BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome,
+    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
 };
 
 use super::documents::error::DocumentError;
@@ -66,8 +68,6 @@ pub(crate) const CLUSTER_STOP: &str = "/kafka-node/power-down";
 /// The restart token: a node acquires it before it restarts an unhealthy service, so that only one node at a time does
 /// so.
 pub(crate) const TOKEN: &str = "/kafka-node/restart";
-/// Timeout of one request to the store of shared documents.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a query of the whole cluster; 10,000 partitions take 2 s.
 pub const CLUSTER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Shown instead of the holder's name if the token has no name, because another program wrote it.
@@ -236,10 +236,10 @@ impl Store {
     }
 
     /// Corrects the settings of the topic and creates the one for presences, within `limit`, if it is time to look at
-    /// them again. Only a supervisor does this. While its watchdog is off, it only logs what it would do.
-    pub async fn maintain(&self, is_watchdog_off: bool, limit: Duration) {
+    /// them again. Only a supervisor does this. If `mode` only reports, it logs what it would do.
+    pub async fn maintain(&self, mode: ActionMode, limit: Duration) {
         if let Store::Topic(topic) = self {
-            topic.maintain(is_watchdog_off, limit).await;
+            topic.maintain(mode, limit).await;
         }
     }
 

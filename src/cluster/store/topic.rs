@@ -33,7 +33,7 @@ use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;
 use crate::machine::deadline::{Deadline, poll};
-use crate::model::Presence;
+use crate::model::{ActionMode, Presence};
 
 use super::claims::{Claimed, Claims};
 use super::glance::Glance;
@@ -68,7 +68,7 @@ pub struct Topic {
     documents: Box<Log<Claims>>,
     online: Box<Online>,
     /// When [`Topic::maintain`] next has to look, and whether the watchdog was off at the last look.
-    upkeep: Mutex<Option<(Deadline, bool)>>,
+    upkeep: Mutex<Option<(Deadline, ActionMode)>>,
 }
 
 impl From<Claimed> for Document {
@@ -271,18 +271,18 @@ impl Topic {
         Ok(Glance { brokers: Vec::new(), presences, documents })
     }
 
-    pub(crate) async fn maintain(&self, is_watchdog_off: bool, limit: Duration) {
+    pub(crate) async fn maintain(&self, mode: ActionMode, limit: Duration) {
         {
             let mut due = lock(&self.upkeep);
-            if due.is_some_and(|(next, was_off)| !next.is_over() && was_off == is_watchdog_off) {
+            if due.is_some_and(|(next, last_mode)| !next.is_over() && last_mode == mode) {
                 return;
             }
-            *due = Some((Deadline::after(upkeep::SOON), is_watchdog_off));
+            *due = Some((Deadline::after(upkeep::SOON), mode));
         }
         if let Ok(leaders) = self.find(Deadline::after(limit)).await
-            && let Ok(next) = upkeep::maintain(&leaders, is_watchdog_off).await
+            && let Ok(next) = upkeep::maintain(&leaders, mode).await
         {
-            *lock(&self.upkeep) = Some((Deadline::after(next), is_watchdog_off));
+            *lock(&self.upkeep) = Some((Deadline::after(next), mode));
         }
     }
 

@@ -15,6 +15,7 @@ use crate::cluster::store::topic_settings::{
     of_documents, wanted_replicas,
 };
 use crate::machine::deadline::Deadline;
+use crate::model::ActionMode;
 
 use super::route::Leaders;
 use super::{PRESENCE_TOPIC, TOPIC};
@@ -58,9 +59,9 @@ async fn create(client: &mut BrokerClient, topic: NewTopic<'_>, deadline: Deadli
 
 /// Adds missing ACLs and settings, and creates the topic of the presences. Everything works without them. Returns the time until
 /// the next look.
-pub(super) async fn maintain(leaders: &Leaders<'_>, is_watchdog_off: bool) -> Result<Duration, KafkaError> {
+pub(super) async fn maintain(leaders: &Leaders<'_>, mode: ActionMode) -> Result<Duration, KafkaError> {
     let (config, deadline, mut client) = (&leaders.route.config, leaders.deadline, leaders.any());
-    if denies_others(config) && is_watchdog_off {
+    if denies_others(config) && mode == ActionMode::Reports {
         tracing::info!("the watchdog is off; otherwise kafka-node would deny all other users each change of {TOPIC}");
     } else if denies_others(config) {
         match client.deny_changes(TOPIC, deadline.left()).await {
@@ -81,7 +82,7 @@ pub(super) async fn maintain(leaders: &Leaders<'_>, is_watchdog_off: bool) -> Re
     if has_grown && stored.get(MIN_IN_SYNC).is_some_and(|minimum| minimum == "1") {
         values.insert(MIN_IN_SYNC, "2".to_owned());
     }
-    add(&mut client, TOPIC, values, is_watchdog_off, deadline).await?;
+    add(&mut client, TOPIC, values, mode, deadline).await?;
     let documents = leaders.metadata.topics.get(TOPIC).and_then(|topic| topic.partitions.first());
     let replicas = documents.map_or(0, |partition| partition.replicas.len()).min(REPLICAS);
     // Without followers, a sync delays no other partition.
@@ -91,10 +92,10 @@ pub(super) async fn maintain(leaders: &Leaders<'_>, is_watchdog_off: bool) -> Re
             Err(error) if error.is_refusal() => {}
             levels => {
                 let values = expiry_of_presences(&levels?.pop().unwrap_or_default().topic);
-                add(&mut client, PRESENCE_TOPIC, values, is_watchdog_off, deadline).await?;
+                add(&mut client, PRESENCE_TOPIC, values, mode, deadline).await?;
             }
         }
-    } else if is_wanted && is_watchdog_off {
+    } else if is_wanted && mode == ActionMode::Reports {
         tracing::info!("the watchdog is off; otherwise kafka-node would create the topic {PRESENCE_TOPIC}");
     } else if is_wanted {
         let configs = [(MIN_IN_SYNC, stored.get(MIN_IN_SYNC).map_or("2", String::as_str))];
@@ -102,7 +103,7 @@ pub(super) async fn maintain(leaders: &Leaders<'_>, is_watchdog_off: bool) -> Re
         match create(&mut client, topic, deadline).await {
             Ok(()) => {
                 tracing::info!("created the topic {PRESENCE_TOPIC} for the states of the nodes");
-                add(&mut client, PRESENCE_TOPIC, expiry_of_presences(&BTreeMap::new()), false, deadline).await?;
+                add(&mut client, PRESENCE_TOPIC, expiry_of_presences(&BTreeMap::new()), mode, deadline).await?;
             }
             Err(error) if error.is(Reason::TopicAlreadyExists) => {}
             Err(error) if error.is_refusal() && !error.is(Reason::InvalidReplicationFactor) => {
@@ -122,14 +123,14 @@ async fn add(
     client: &mut BrokerClient,
     topic: &str,
     values: BTreeMap<&'static str, String>,
-    is_watchdog_off: bool,
+    mode: ActionMode,
     deadline: Deadline,
 ) -> Result<(), KafkaError> {
     if values.is_empty() {
         return Ok(());
     }
     let added = values.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ");
-    if is_watchdog_off {
+    if mode == ActionMode::Reports {
         tracing::info!("the watchdog is off; otherwise kafka-node would add {added} to the topic {topic}");
         return Ok(());
     }

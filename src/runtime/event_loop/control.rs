@@ -1,35 +1,29 @@
-//! The part of the loop that passes the wishes of operators to the supervisor: requests from the control socket, and
-//! the switches of the watchdog.
+//! Answers the requests of operators from the control socket.
+
+use kafka_node_core::node::Input;
 
 use crate::model::{Denial, SafetyOutcome, StopCause};
 use crate::report::ask::ControlRequest;
 use crate::supervisor::Event;
 
-use super::Node;
+use super::EventLoop;
 
-impl Node {
-    /// Tells the supervisor if a switch of the watchdog has changed or expired.
-    pub(super) fn follow_switches(&mut self) {
-        if let Some(event) = self.watchdog.poll() {
-            self.supervisor.handle_event(self.reporter.clock.now(), event);
-        }
-    }
-
+impl EventLoop {
     /// Answers a request from the control socket. The client may have disconnected.
     pub(super) fn answer(&mut self, request: ControlRequest) {
         match request {
             ControlRequest::Status(answer) => self.report(self.view(self.reporter.clock.now()), answer),
             ControlRequest::Metrics(answer) => {
                 let view = self.view(self.reporter.clock.now());
-                if !self.supervisor.is_stopping() {
-                    self.safety.refresh(&view, self.plan.config.nodes.len(), &self.reporter.child);
+                if !self.node.supervisor().is_stopping() {
+                    self.safety.refresh(&mut self.jobs, &view, self.plan.config.nodes.len(), &self.reporter.child);
                 }
                 self.report(view, answer);
             }
             ControlRequest::LastHour(answer) => drop(answer.send(self.reporter.hour.clone())),
             ControlRequest::Stop { now, uid, answer } => {
                 let cause = StopCause::Command { uid };
-                let stop_twice = now && !self.supervisor.is_stopping();
+                let stop_twice = now && !self.node.supervisor().is_stopping();
                 self.handle_event(Event::Stop { cause });
                 if stop_twice {
                     self.handle_event(Event::Stop { cause });
@@ -45,17 +39,17 @@ impl Node {
                 let _ = answer.send(());
             }
             ControlRequest::ReadDocuments(answer) => {
-                self.supervisor.read_documents(self.reporter.clock.now());
+                self.pass(Input::DocumentsChanged);
                 let _ = answer.send(());
             }
             ControlRequest::Rescue(answer) => {
-                self.supervisor.reserve_was_released(self.reporter.clock.now());
+                self.pass(Input::ReserveReleased);
                 let _ = answer.send(());
             }
             ControlRequest::Watchdog(change, answer) => {
-                let exhausted = self.supervisor.view(self.reporter.clock.now()).watchdog.exhausted;
-                self.watchdog.change(change, &exhausted, answer);
-                self.follow_switches();
+                let exhausted = self.node.supervisor().view(self.reporter.clock.now()).watchdog.exhausted;
+                self.pass(Input::Switch(change));
+                self.watchdog.answer_when_saved(self.watchdog.report(self.node.switches(), &exhausted), answer);
             }
             ControlRequest::Reboot(answer) if self.reboot.as_ref().is_some_and(|waiting| !waiting.is_closed()) => {
                 let _ = answer.send(SafetyOutcome::Denied(vec![Denial::Leaving.message()]));

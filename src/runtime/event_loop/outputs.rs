@@ -1,0 +1,98 @@
+//! Executes the outputs of the node, and has the effect of each of its jobs.
+//!
+//! Effects: through `jobs`, reads the machine and starts children; writes to the journal.
+
+use std::sync::Arc;
+
+use kafka_node_core::node::{Job, Output, Reading, SpaceRound};
+
+use crate::cluster::store::REQUEST_TIMEOUT;
+use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
+use crate::model::Priority;
+use crate::recover::min_insync::is_lowered;
+use crate::resources::sampler::Sampler;
+use crate::runtime::jobs::Kind;
+use crate::runtime::space::Machine;
+use crate::runtime::write_back::WriterChild;
+use crate::write_back::last_run;
+
+use super::EventLoop;
+
+impl EventLoop {
+    pub(super) fn execute(&mut self, output: Output) {
+        match output {
+            Output::Action(action) => self.perform(action),
+            Output::Run(job) => self.start_job(job),
+            Output::Writer(order) => {
+                // The old child ends before the new one starts.
+                self.writer = None;
+                let state_dir = &self.plan.config.paths.state_dir;
+                self.writer = order.and_then(|order| WriterChild::start(order, state_dir, &self.jobs).ok());
+            }
+            Output::Announce(priority, text) => self.reporter.log(priority, None, text),
+            // The node repeats such a line every few seconds, so it stays out of the journal.
+            Output::Log(Priority::Debug, text) => tracing::debug!("{text}"),
+            Output::Log(priority, text) => self.reporter.journal.say(priority, text),
+            Output::Unwritten(missing) => self.reporter.announce_unwritten(&missing),
+            Output::SaveSwitches(switches) => self.watchdog.save(*switches),
+            Output::ShowStatus => self.is_status_outdated = true,
+        }
+    }
+
+    fn start_job(&mut self, job: Job) {
+        let kind = Kind::Node(job.kind());
+        let plan = Arc::clone(&self.plan);
+        let child = self.reporter.child.clone();
+        let clock = self.reporter.clock;
+        match job {
+            Job::WatchSpace(round) => {
+                let configured = Arc::clone(&plan);
+                let first = move || SpaceRound::new_watch(&configured.config);
+                self.jobs.run_with(kind, first, move |watch, results| {
+                    let mut machine = Machine { config: &plan.config, child, clock, round: &round, results };
+                    if let Some(pause) = watch.round(round.circumstances, &mut machine) {
+                        results.add(Reading::SpacePause(pause));
+                    }
+                });
+            }
+            Job::Sample { jvms, details } => {
+                let disks = self.probes.disks.clone();
+                let first = move || Sampler::new(plan, clock, disks);
+                self.jobs.run_with(kind, first, move |sampler, results| {
+                    if details.looks {
+                        sampler.look_at_threads();
+                    }
+                    let sample = sampler.take(&jvms, details);
+                    tracing::trace!(?sample, "sampled the resources");
+                    results.add(Reading::Sample(Box::new(sample)));
+                });
+            }
+            Job::NoteReady { at_risk } => self.jobs.run(kind, move |results| {
+                results.add(Reading::LastRun(last_run::note_ready(&plan.config.paths.state_dir, &at_risk)));
+            }),
+            Job::ReadAftermath => {
+                self.jobs.run(kind, move |results| results.add(Reading::Aftermath(child.read_aftermath())))
+            }
+            Job::NoteJudged => self.jobs.run(kind, move |_| last_run::note_judged(&plan.config.paths.state_dir)),
+            Job::RestoreMinInsync(mode) => self.jobs.run(kind, move |results| {
+                if is_lowered(&plan.config.paths.state_dir) {
+                    results.add(Reading::MinInsync(child.restore_min_insync(mode)));
+                }
+            }),
+            Job::MovePresenceLeader => self.jobs.run(kind, move |_| match child.resign() {
+                Ok(Some(broker)) => {
+                    tracing::info!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow")
+                }
+                Ok(None) => {}
+                Err(error) => tracing::warn!("cannot move the leader of {PRESENCE_TOPIC} from this slow node: {error}"),
+            }),
+            Job::MaintainTopics(mode) => {
+                let topic = self.probes.topic();
+                self.jobs.run_task(kind, async move {
+                    topic?.maintain(mode, REQUEST_TIMEOUT).await;
+                    None
+                });
+            }
+        }
+    }
+}

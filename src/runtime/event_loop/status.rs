@@ -1,0 +1,136 @@
+//! Describes the node for people: the report of `status`, systemd's status line, and the facts in the presence that no
+//! decision of this node needs. Also starts the watches that find these out.
+//!
+//! Effects: a task that completes a report; the wall clock.
+
+use std::time::SystemTime;
+
+use tokio::sync::oneshot;
+
+use crate::jvm::children::Children;
+use crate::machine::clock::rfc3339_millis;
+use crate::membership::had_replicas;
+use crate::model::{Moment, NodeFacts, Priority, Role, UpgradeSeen};
+use crate::report::figures::PeerFigures;
+use crate::report::status::StatusReport;
+use crate::runtime::facts::own_directories;
+use crate::runtime::former::FormerSettings;
+use crate::runtime::old_port::OldPortWatch;
+use crate::runtime::restart_watch::{self, Jvm};
+use crate::supervisor::NodeView;
+use crate::write_back::kernel;
+
+use super::EventLoop;
+
+impl EventLoop {
+    /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.
+    pub(super) fn report(&mut self, view: NodeView, answer: oneshot::Sender<StatusReport>) {
+        let now = self.reporter.clock.now();
+        self.reporter.update_troubles(self.children.troubles());
+        let mut report = self.reporter.report(&view);
+        report.node.kafka_release = self.facts.release(self.main_jvm());
+        let peers =
+            view.machines.iter().map(|(node, reachable)| PeerFigures { node: node.to_string(), reachable: *reachable });
+        report.figures.at = rfc3339_millis(SystemTime::now());
+        report.watchdog = self.watchdog.report(self.node.switches(), &view.watchdog.exhausted);
+        report.figures.peers = peers.collect();
+        report.figures.partitions = view.partitions;
+        report.figures.certificates = self.probes.certificates.figures();
+        report.figures.response_times = self.probes.response_times();
+        report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
+        report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
+        report.figures.gate = self.safety.last();
+        report.figures.space.clone_from(&self.node.space().disks);
+        report.figures.brake = self.node.space().brake.quota;
+        report.figures.resources = self.node.resource_use(now);
+        report.figures.write_back = self.node.write_back_figures(now, kernel::own_delay());
+        let (last_warnings, shortages) = self.node.shortages(now).into_iter().partition(restart_watch::is_warning);
+        report.shortages = shortages;
+        let warnings = self.restart.ask(&mut self.jobs, running_jvms(&self.children, &self.settings));
+        report = report.with_slowdown_as_cause();
+        let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
+        let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
+        let measured =
+            self.measure.clone().take(own_process.into_iter().chain(jvms).collect(), own_directories(&self.plan));
+        tokio::spawn(async move {
+            (report.figures.processes, report.figures.disks) = measured.await;
+            report.shortages.extend(warnings.await.unwrap_or(last_warnings));
+            let _ = answer.send(report);
+        });
+    }
+
+    pub(super) fn refresh_voters(&mut self) {
+        if !self.plan.config.this_node().roles.controller && self.plan.config.other_member().is_none() {
+            return;
+        }
+        let view = self.node.supervisor().view(self.reporter.clock.now());
+        for text in self.voters.refresh(&mut self.jobs, &view, self.probes.plan()) {
+            self.reporter.log(Priority::Error, Some(Role::Controller), text);
+        }
+    }
+
+    pub(super) fn refresh_facts(&mut self) {
+        let main_jvm = self.main_jvm();
+        self.facts.refresh(&mut self.jobs, main_jvm, Role::ALL.map(|role| self.children.pid(role)), &self.plan);
+        self.restart.refresh(&mut self.jobs, running_jvms(&self.children, &self.settings));
+        if let Some(watch) = &mut self.old_port {
+            watch.refresh(&mut self.jobs, &self.probes.plan().config);
+        }
+    }
+
+    /// Keeps the last sample for the graphs of the page, before the next one replaces it.
+    pub(super) fn add_to_last_hour(&mut self) {
+        if let Some(usage) = self.node.resource_use(self.reporter.clock.now()) {
+            self.reporter.hour.add(&usage);
+        }
+    }
+
+    /// Completes the `facts` that the node has put into its presence.
+    pub(super) fn add_facts_for_people(&self, facts: &mut NodeFacts) {
+        let measured = self.facts.current(self.main_jvm());
+        facts.kafka_release = measured.kafka_release;
+        facts.disk_free_percent = measured.disk_free_percent;
+        facts.log_dirs = measured.log_dirs;
+        facts.needs_restart = measured.needs_restart;
+        facts.needs_reload = measured.needs_reload;
+        facts.former_settings = self.settings.roles();
+        facts.old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
+        let warning = self.probes.certificates.figures().into_iter().find_map(|it| it.warning);
+        facts.certificate = warning.map(|it| (it.code, format!("{}; help: {}", it.text, it.remedy)));
+        facts.trouble = self.reporter.trouble();
+    }
+
+    pub(super) fn view(&self, now: Moment) -> NodeView {
+        let mut view = self.node.supervisor().view(now);
+        self.probes.directories.add_to(&mut view);
+        self.node.add_damaged_documents(&mut view);
+        self.voters.add_to(&mut view);
+        view
+    }
+
+    /// Sends the status line to systemd.
+    pub(super) fn show(&mut self) {
+        let now = self.reporter.clock.now();
+        let mut view = self.view(now);
+        self.node.add_shortages_to_status_line(now, &mut view);
+        self.reporter.show(&view);
+        if view.partitions.is_some_and(|it| it.replicas > 0) && !std::mem::replace(&mut self.had_replicas, true) {
+            self.write(had_replicas::mark);
+        }
+        // An upgrade creates the class data archives of the next release. Creating those of the current one would block
+        // that work and replace its result.
+        let soaks = |upgrade: UpgradeSeen| upgrade.task.is_some_and(|task| task.after_seconds > 0);
+        self.children.archive(view.healthy_since().filter(|_| self.probes.upgrade().is_none_or(soaks)), now);
+    }
+
+    /// The process of the broker, or of the quorum member on a node without a broker.
+    fn main_jvm(&self) -> Option<i32> {
+        self.children.pid(self.plan.config.this_node().roles.name())
+    }
+}
+
+/// Without those that the configuration no longer has.
+fn running_jvms(children: &Children, settings: &FormerSettings) -> Vec<Jvm> {
+    let jvm = |role| Some(Jvm { role, pid: children.pid(role)?, plan: settings.plan(role) });
+    Role::ALL.into_iter().filter_map(jvm).filter(|jvm| jvm.plan.service(jvm.role).is_some()).collect()
+}
