@@ -66,8 +66,8 @@ pub(crate) use unit::{service_group, service_groups, service_user, untrusted_env
 pub use used_paths::UsedPath;
 pub(crate) use voters::{
     MOVED_CONTROLLER, START_EMPTY, TOO_MANY_VOTERS, VOTERS, brokers_have_more, empty_member, is_safe_change,
-    metadata_elsewhere, metadata_unmounted, outnumbered, static_quorum, unformatted, unproven_members, unseen_quorum,
-    voters,
+    metadata_elsewhere, metadata_unmounted, outnumbered, reported_by_few, static_quorum, unformatted, unproven_members,
+    unseen_quorum, voters,
 };
 
 use unit::UnitSettings;

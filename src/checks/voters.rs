@@ -75,6 +75,34 @@ pub fn unproven_members(config: &Config, role: Role, nodes: &[NodeName], is_empt
     Guard::MemberEmpty.holds(role, text, remedy)
 }
 
+/// The finding for a member without data that would join JVMs without a proof, if too few of the `voters` report them.
+/// `names` belong to `voters`.
+pub fn reported_by_few(config: &Config, role: Role, names: &[NodeName], voters: &[Voter]) -> Option<Finding> {
+    let state = minority_report(voters)?;
+    let nodes = names.iter().zip(voters).filter(|(_, voter)| **voter == state);
+    let nodes = nodes.map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(", ");
+    let (report, fact) = match state == Voter::InQuorum {
+        true => ("a quorum".to_owned(), "in a quorum"),
+        false => (format!("a running {role}"), "running"),
+    };
+    let text = format!(
+        "{role} has no data, and {report} is reported only by {nodes}, without a proof: another host could send that reply"
+    );
+    let remedy = format!(
+        "check that this node reaches the other members; or, only if kafka-node status on {nodes} shows its {role} {fact}: touch {}",
+        config.paths.runtime_dir.join(START_EMPTY).display()
+    );
+    Some(Guard::MemberEmpty.holds(role, text, remedy))
+}
+
+/// The state that would let a member join, if fewer than half of the `voters` report it. A stranger with half of the
+/// addresses leaves too few real members for a majority. To demand more would keep a single server from getting a second.
+fn minority_report(voters: &[Voter]) -> Option<Voter> {
+    let state = [Voter::InQuorum, Voter::Running].into_iter().find(|state| voters.contains(state))?;
+    let reports = voters.iter().filter(|voter| **voter == state).count();
+    (reports * 2 < voters.len()).then_some(state)
+}
+
 /// The finding for a controller without data that is configured for a dynamic quorum, while the others have a static
 /// one. They would count its vote, but it would not know that it has one.
 pub fn static_quorum() -> Finding {
@@ -200,6 +228,26 @@ mod tests {
         }
         for (before, now) in [("1", "1 2 3"), ("1 2 3", "1 2 3 4 5"), ("1 2 3 4 5", "1 2 3"), ("1 2 3", "1 2 4")] {
             assert!(!is_safe(before, now), "{before} to {now}");
+        }
+    }
+
+    #[test]
+    fn a_report_without_a_proof_needs_half_of_the_voters() {
+        use Voter::{InQuorum, New, Running, Silent};
+        let cases: [(&[Voter], Option<Voter>); 10] = [
+            (&[New, New, Silent], None),
+            (&[New, InQuorum], None),
+            (&[New, Running], None),
+            (&[New, InQuorum, InQuorum], None),
+            (&[New, InQuorum, InQuorum, Silent], None),
+            (&[New, InQuorum, InQuorum, InQuorum, Silent], None),
+            (&[New, InQuorum, Silent], Some(InQuorum)),
+            (&[New, InQuorum, Running], Some(InQuorum)),
+            (&[New, InQuorum, InQuorum, Running, Running], Some(InQuorum)),
+            (&[New, New, Running], Some(Running)),
+        ];
+        for (voters, expected) in cases {
+            assert_eq!(minority_report(voters), expected, "{voters:?}");
         }
     }
 

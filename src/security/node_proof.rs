@@ -69,13 +69,9 @@ impl NodePasswords {
         NodePasswords(passwords)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// For talks with the supervisor that listens in place of `role` on `node`. `None` without a password.
     pub(crate) fn seal(&self, node: &NodeName, role: Role) -> Option<Seal> {
-        (!self.is_empty()).then(|| Seal { passwords: self.clone(), asked: format!("{role} on {node}") })
+        (!self.0.is_empty()).then(|| Seal { passwords: self.clone(), asked: format!("{role} on {node}") })
     }
 }
 

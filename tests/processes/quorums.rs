@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 /// Replies to each request as to DescribeQuorum v1: the controller `id` leads, and is the only voter.
-fn lead_alone(mut stream: TcpStream, id: i32) -> io::Result<()> {
+pub fn lead_alone(mut stream: TcpStream, id: i32) -> io::Result<()> {
     loop {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;

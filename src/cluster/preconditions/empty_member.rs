@@ -5,7 +5,7 @@
 //! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use.
 //!
 //! In a secured cluster, whatever lets a member start needs a proof (ADR 40): `security::node_proof` from a supervisor, TLS
-//! or a login from a JVM.
+//! or a login from a JVM. If a JVM has no proof to give, half of the voters must report the same.
 //!
 //! Effects: reads the data directory and the logins; removes a file; listens on a port, on a thread; TCP connections to other voters.
 
@@ -25,7 +25,7 @@ use crate::checks::start_facts::{
 };
 use crate::checks::{
     Finding, Guard, START_EMPTY, VOTERS, brokers_have_more, empty_member, metadata_elsewhere, metadata_unmounted,
-    outnumbered, static_quorum, unformatted, unproven_members, unseen_quorum,
+    outnumbered, reported_by_few, static_quorum, unformatted, unproven_members, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::{self, NoConnection};
@@ -130,7 +130,7 @@ impl EmptyMember {
         let own = Member { directory, ..Member::believed(own) };
         let passwords = NodePasswords::of(config);
         let seal = passwords.seal(&config.this_node().name, role);
-        let needs_proof = doubts_supervisors(config, role, &passwords);
+        let needs_proof = doubts_supervisors(config, role);
         if self.listener.as_ref().is_none_or(|it| it.own != own || it.seal != seal || it.needs_proof != needs_proof) {
             self.listener = None;
             // Without a listener the others take this member for silent, which only makes them wait.
@@ -420,6 +420,12 @@ fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
     let start = decide(&claims);
     let Some(error) = unseen.filter(|_| start == EmptyStart::Wait) else {
         let if_believed = decide(&Vec::from_iter(states.iter().copied().map(Claim::believed)));
+        if if_believed == EmptyStart::Join
+            && let Some(finding) = reported_by_few(config, role, &names, &states)
+            && doubts_jvms(config, role, &states)
+        {
+            return Survey { if_believed, ..Survey::waiting(finding, members) };
+        }
         let unproven = names.iter().zip(&members).filter(|(_, member)| member.claim.lacks_proof && member.is_waiting());
         let unproven: Vec<NodeName> = unproven.map(|(name, _)| name.clone()).collect();
         let finding = match if_believed != start && !unproven.is_empty() {
@@ -472,10 +478,28 @@ fn needs_proof(config: &Config) -> bool {
     config.security.phase == SecurityPhase::Closed
 }
 
-/// Whether the word of another supervisor needs a proof. A new machine has its phase from the ports of a broker, which
-/// may be a stranger's. But an open cluster works without bundles, so one that has no `passwords` follows its phase. Blocks.
-fn doubts_supervisors(config: &Config, role: Role, passwords: &NodePasswords) -> bool {
-    needs_proof(config) || (config.security.enabled && !passwords.is_empty() && !has_started(config, role))
+/// Whether the cluster may be closed although this node is not. A new machine has its phase from the ports of a broker,
+/// which may be a stranger's. Blocks.
+fn doubts_phase(config: &Config, role: Role) -> bool {
+    config.security.enabled && !needs_proof(config) && !has_started(config, role)
+}
+
+/// Whether the word of another supervisor needs a proof. Blocks.
+fn doubts_supervisors(config: &Config, role: Role) -> bool {
+    needs_proof(config) || doubts_phase(config, role)
+}
+
+/// Whether the JVMs among `voters` count without a proof, although the cluster may be closed. Blocks.
+fn doubts_jvms(config: &Config, role: Role, voters: &[Voter]) -> bool {
+    // A dynamic quorum grows from a single voter. Its new members begin as observers, and cannot elect each other.
+    if config.is_dynamic(role) {
+        return false;
+    }
+    let needs_login = role == Role::ZooKeeper
+        && needs_proof(config)
+        && config.zookeeper_tls_port().is_none()
+        && voters.contains(&Voter::InQuorum);
+    doubts_phase(config, role) || (needs_login && ensemble_login(config).is_none())
 }
 
 fn address(config: &Config, role: Role, node: &Node) -> String {
@@ -582,10 +606,7 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
 /// For each other voter: what its supervisor says, if that listens on the voter's port.
 async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
     let moved = config.clone();
-    let read = move || {
-        let passwords = NodePasswords::of(&moved);
-        doubts_supervisors(&moved, role, &passwords).then_some(passwords)
-    };
+    let read = move || doubts_supervisors(&moved, role).then(|| NodePasswords::of(&moved));
     let demanded = spawn_blocking(read).await.unwrap_or_else(|_| Some(NodePasswords::default()));
     let (needs_proof, passwords) = (demanded.is_some(), demanded.unwrap_or_default());
     let questions = others(config, role).map(|node| {
@@ -613,7 +634,7 @@ fn waiting_member(reply: &[u8]) -> Option<Member> {
 
 /// Whether the quorum that the other ZooKeeper `servers` report needs no further proof, or one of them gives it.
 async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
-    // A new machine cannot doubt its phase here: the servers of an open cluster have no logins.
+    // The servers of an open cluster have no logins. See `doubts_jvms` for a quorum without a proof.
     if !needs_proof(config) || config.zookeeper_tls_port().is_some() {
         return true;
     }

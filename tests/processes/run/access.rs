@@ -14,7 +14,7 @@ const NOT_LEADER: u8 = 6;
 const DENIED: u8 = 31;
 
 /// A node of Kafka 4 with these roles, in a cluster whose other two nodes are controllers.
-fn kraft_node(number: u8, roles: &str, controller: &str) -> Node {
+pub fn kraft_node(number: u8, roles: &str, controller: &str) -> Node {
     let node = Node::new(number, "");
     fs::write(node.path("java/release"), "JAVA_VERSION=\"17.0.15\"\n").expect("written");
     fs::rename(node.path("kafka/libs/kafka_2.13-2.6.0.jar"), node.path("kafka/libs/kafka_2.13-4.4.0.jar"))

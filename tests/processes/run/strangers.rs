@@ -9,14 +9,18 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::access::kraft_node;
 use super::data_loss::{NO_QUORUM, member, runs, waits_for, with_data};
 use crate::node::{Node, PATIENCE, until};
+use crate::quorums::lead_alone;
 
 const PEER_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const CLIENT_PORT: u16 = 2181;
+const CONTROLLER_PORT: u16 = 9093;
 const NEW: &[u8] = b"kafka-node: new\n";
 const LEADER: &[u8] = b"Zookeeper version: 3.5.8\nMode: leader\n";
+const NOT_SERVING: &[u8] = b"This ZooKeeper instance is not currently serving requests\n";
 const CONFIG: &str = "kafka-node.toml";
 
 fn login(user: &str, password: &str) -> String {
@@ -72,6 +76,29 @@ fn with_own_logins(node: Node) -> Node {
     node
 }
 
+fn with_kerberos(node: Node) -> Node {
+    edit(
+        &node,
+        "bundle/zookeeper.jaas",
+        "org.apache.zookeeper.server.auth.Digest",
+        "com.sun.security.auth.module.Krb5",
+    );
+    with_own_logins(node)
+}
+
+/// The new controller n1 of three in the phase `open`, at 127.0.`net`.1.
+fn new_controller(net: u8, quorum: &str, has_key: bool) -> Node {
+    let node = kraft_node(1, "['controller']", &format!("quorum = '{quorum}'"));
+    edit(&node, CONFIG, "127.0.34.", &format!("127.0.{net}."));
+    let key = format!("[security]\nenabled = {has_key}\nbundle = {:?}\n", node.path("bundle"));
+    edit(&node, CONFIG, "[cluster]\n", &format!("{key}[cluster]\n"));
+    in_phase(node, "open")
+}
+
+fn controller_runs(status: &Value) -> bool {
+    status["services"]["controller"]["pid"].is_i64()
+}
+
 fn serve(number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) {
     serve_in(34, number, port, handle);
 }
@@ -101,8 +128,9 @@ fn send(address: &str, message: &[u8], limit: Duration) -> Vec<u8> {
 
 #[track_caller]
 fn assert_waits(node: &Node, text: &str) {
-    let status = node.status_with(text, |status| runs(status) || waits_for(status, text));
-    assert!(!runs(&status), "it has started: {status:#}");
+    let has_started = |status: &Value| runs(status) || controller_runs(status);
+    let status = node.status_with(text, |status| has_started(status) || waits_for(status, text));
+    assert!(!has_started(&status), "it has started: {status:#}");
 }
 
 #[test]
@@ -254,14 +282,89 @@ fn a_new_machine_that_has_seen_an_open_broker_still_needs_the_proof_of_a_supervi
 
 #[test]
 fn new_machines_of_an_open_or_half_secured_cluster_form_a_quorum() {
-    let cases = [(43, ["open", "open"], true), (44, ["offered", "closed"], true), (45, ["open", "open"], false)];
-    for (net, phases, has_bundle) in cases {
+    for (net, phases) in [(43, ["open", "open"]), (44, ["offered", "closed"])] {
         let mut nodes = [(1, phases[0]), (2, phases[1])].map(|(it, phase)| in_phase(secured_in(net, it), phase));
-        if !has_bundle {
-            nodes.iter().for_each(|node| fs::remove_dir_all(node.path("bundle")).expect("removed"));
-        }
         nodes.iter_mut().for_each(Node::run);
         nodes.iter().for_each(|node| drop(node.status_with("started", runs)));
+    }
+}
+
+#[test]
+fn a_new_machine_without_its_bundle_believes_no_supervisor() {
+    let mut node = in_phase(secured_in(45, 1), "open");
+    fs::remove_dir_all(node.path("bundle")).expect("removed");
+    node.run();
+    assert_waits(&node, "no response from n2, n3");
+    send("127.0.45.1", b"kafka-node: form\n", PATIENCE);
+    serve_in(45, 3, PEER_PORT, always(NEW));
+    assert_waits(&node, "really no data on n3:");
+}
+
+#[test]
+fn one_leader_without_a_proof_starts_no_empty_server() {
+    serve_in(51, 2, CLIENT_PORT, always(NOT_SERVING));
+    serve_in(51, 3, CLIENT_PORT, always(LEADER));
+    for phase in ["open", "used"] {
+        let mut node = in_phase(secured_in(51, 1), phase);
+        node.run();
+        assert_waits(&node, "a quorum is reported only by n3,");
+    }
+}
+
+#[test]
+fn with_kerberos_one_leader_starts_no_empty_server() {
+    serve_in(52, 2, CLIENT_PORT, always(NOT_SERVING));
+    serve_in(52, 3, CLIENT_PORT, always(LEADER));
+    let mut node = with_kerberos(secured_in(52, 1));
+    node.run();
+    assert_waits(&node, "a quorum is reported only by n3,");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.status_with("started", runs);
+}
+
+#[test]
+fn one_server_without_a_quorum_starts_no_new_machine_that_has_seen_an_open_broker() {
+    serve_in(53, 3, CLIENT_PORT, always(NOT_SERVING));
+    serve_in(53, 3, ELECTION_PORT, |_| Ok(()));
+    // Each is the first node in its own file, so each has the next turn.
+    let mut nodes = [1, 2].map(|number| in_phase(secured_in(53, number), "open"));
+    nodes.iter_mut().for_each(Node::run);
+    let have_decided = || {
+        let all = nodes.each_ref().map(|node| node.status_with("a status", Value::is_object));
+        assert!(!all.iter().any(runs), "one has started: {all:#?}");
+        all.iter().all(|status| waits_for(status, "a running zookeeper is reported only by n3,")).then_some(())
+    };
+    until("waiting", have_decided, || nodes[0].log());
+}
+
+#[test]
+fn one_leader_without_a_proof_starts_no_empty_controller_of_a_static_quorum() {
+    serve_in(54, 3, CONTROLLER_PORT, |stream| lead_alone(stream, 1003));
+    let mut node = new_controller(54, "static", true);
+    node.run();
+    assert_waits(&node, "a quorum is reported only by n3,");
+}
+
+#[test]
+fn one_controller_is_enough_for_a_dynamic_quorum_that_grows_and_without_the_key() {
+    serve_in(55, 3, CONTROLLER_PORT, |stream| {
+        thread::spawn(move || lead_alone(stream, 1003));
+        Ok(())
+    });
+    for (quorum, has_key) in [("dynamic", true), ("static", false)] {
+        let mut node = new_controller(55, quorum, has_key);
+        node.run();
+        node.status_with(quorum, controller_runs);
+    }
+}
+
+#[test]
+fn a_second_server_joins_the_only_one_without_a_proof() {
+    serve_in(56, 2, CLIENT_PORT, always(LEADER));
+    for mut node in [in_phase(secured_in(56, 1), "open"), with_kerberos(secured_in(56, 1))] {
+        edit(&node, CONFIG, "id = 3\nroles = [\"zookeeper\"]\n", "id = 3\nroles = [\"zookeeper\"]\nobserver = true\n");
+        node.run();
+        node.status_with("started", runs);
     }
 }
 
