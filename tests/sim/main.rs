@@ -53,9 +53,7 @@
 //! # What is not simulated
 //! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
-//! - No disk has records; `disks.rs` has a world in which disks are emptied and restored.
-//! - No disk fills; `space.rs` has that.
-//! - No broker is taken out for a slow disk; `sick.rs` has that.
+//! - No disk has records, a size or a speed, and only the supervisor of each node runs. `nodes` has a world with all that.
 //! - The quorum is static; `voters.rs` has a small world with a dynamic one.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
@@ -75,7 +73,6 @@
 mod apply;
 mod clock;
 mod combined;
-mod disks;
 mod driver;
 mod ensemble;
 mod health;
@@ -84,6 +81,7 @@ mod invariants;
 mod jvm;
 mod moves;
 mod mutants;
+mod nodes;
 mod observer;
 mod obstacles;
 mod operator;
@@ -93,9 +91,7 @@ mod record;
 mod requests;
 mod schedule;
 mod settings;
-mod sick;
 mod sites;
-mod space;
 mod stages;
 mod store;
 mod supervisors;

@@ -3,12 +3,13 @@
 //!
 //! Statements about ZooKeeper also apply to controllers. Invariants that apply only to one of the two say so.
 
+mod actions;
 mod apply;
 mod cluster;
 mod combined;
-mod disks;
+mod lost_disks;
+mod removals;
 mod securing;
-mod sick;
 mod voters;
 
 use kafka_node_core::model::{
@@ -16,12 +17,13 @@ use kafka_node_core::model::{
 };
 use kafka_node_core::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, policy};
 
+pub use self::actions::*;
 pub use self::apply::*;
 pub use self::cluster::*;
 pub use self::combined::*;
-pub use self::disks::*;
+pub use self::lost_disks::*;
+pub use self::removals::*;
 pub use self::securing::*;
-pub use self::sick::*;
 pub use self::voters::*;
 use crate::clock::{SEC, Time, to_time};
 use crate::ensemble::{Mask, Owner};

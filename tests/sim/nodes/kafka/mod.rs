@@ -1,0 +1,10 @@
+//! Kafka and its clients.
+
+pub mod brokers;
+pub mod ledger;
+pub mod metadata;
+pub mod producers;
+pub mod quorum;
+pub mod quotas;
+mod replication;
+mod retention;

@@ -1,0 +1,419 @@
+//! Disks that fill: what the brake does, and the cases in which it must stay off.
+
+use std::ops::Range;
+
+use kafka_node_core::model::{GIB, MIB, Rng, Shortage};
+use kafka_node_core::space::quotas::{Brake, Entity, OWN_CLIENT, Quotas, Rate, steps};
+use kafka_node_core::space::reserve::Found;
+
+use crate::clock::{MIN, SEC, Time};
+use crate::nodes::families::full_disks::{self as family, LARGE, SMALL, cluster, fill, producers, short_retention};
+use crate::nodes::kafka::quotas::quota_of;
+use crate::nodes::schedule::Step::{
+    KillBroker, Pass, Produce, Reload, SetQuota, SetRetention, SlowRecovery, WatchdogOff,
+};
+use crate::nodes::schedule::{Client, Cluster, Library, NewPartition, Quirk, Retention, Schedule, Step};
+use crate::nodes::world::World;
+use crate::{broker_id, from_environment, scaled};
+
+const HOUR: Time = 60 * MIN;
+
+/// The step `sim` of the tests takes `usual` seeds, and `cargo test` at least one.
+fn seeds(usual: u64) -> Range<u64> {
+    0..scaled(4 * usual).max(1)
+}
+
+/// `count` producers begin to write `rate` together, while each disk has `free` bytes.
+fn filling(cluster: &Cluster, seed: u64, free: u64, count: u64, rate: u64) -> World {
+    let mut world = World::started(cluster, seed);
+    world.go(&fill(cluster, free));
+    world.go(&producers(count, rate));
+    world.counts.looks = 0;
+    world
+}
+
+/// Disks that fill in two minutes.
+fn runaway(seed: u64, producers: u64) -> World {
+    filling(&cluster(seed, SMALL), seed, 480 * MIB, producers, 4 * MIB)
+}
+
+/// `kafka-node disks rescue` has released the reserves and set the brake, although `[disks] brake` is off.
+fn rescued(seed: u64) -> World {
+    let cluster = Cluster { settings: "disks.brake = false", ..cluster(seed, SMALL) };
+    let mut world = World::started(&cluster, seed);
+    for disk in world.hosts.iter_mut().flat_map(|it| &mut it.disks) {
+        disk.reserve = Found::Released;
+        disk.reserve_changed = world.now;
+    }
+    let set = steps(&Quotas::new(), Brake::On(Rate::CRAWL), 0).into_iter().flatten();
+    *world.quotas.edit() = set.map(|(entity, value)| (entity, value.unwrap())).collect();
+    world.go(&fill(&cluster, 48 * MIB));
+    world.go(&producers(2, 4 * MIB));
+    world
+}
+
+/// Each producer buffers only 15 s of its records. With the default of 32 MB, the records that have waited come in bursts
+/// for which these disks have no room.
+fn with_small_buffers(mut world: World) -> World {
+    world.clients.producers.iter_mut().for_each(|it| it.client.buffer = 15 * it.client.rate);
+    world
+}
+
+fn make_room(world: &mut World, then_wait: Time) {
+    world.go(&[short_retention(&world.cluster), Pass(then_wait)]);
+}
+
+/// The brokers that have exited for a full disk, and how often the brake came on.
+fn dead_and_brakings(world: &World) -> (usize, u32) {
+    (world.hosts.iter().filter(|it| it.has_had_full_disk).count(), world.counts.brakings)
+}
+
+fn all_live(world: &World) -> bool {
+    dead_and_brakings(world).0 == 0
+}
+
+fn says(world: &World, node: usize, code: &str, words: &str) -> bool {
+    world.shortages(node).iter().any(|it| it.code == code && format!("{} {}", it.text, it.remedy).contains(words))
+}
+
+/// The bytes that each producer gets acknowledged in the next `time`.
+fn written_in(world: &mut World, time: Time) -> Vec<u64> {
+    let before = Vec::from_iter(world.clients.producers.iter().map(|it| it.tally.acknowledged));
+    world.wait(time);
+    world.clients.producers.iter().zip(before).map(|(it, before)| it.tally.acknowledged - before).collect()
+}
+
+#[test]
+fn schedules() {
+    let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
+    for seed in first..first + scaled(400).max(12) {
+        let Schedule { cluster, steps } = family::runaway(seed);
+        let quotas = steps.iter().filter_map(|step| match step {
+            SetQuota(entity, value) => Some((entity.clone(), *value)),
+            _ => None,
+        });
+        let before = Quotas::from_iter(quotas);
+        let (filling, emptying) = steps.split_at(steps.iter().position(|it| matches!(it, SetRetention(..))).unwrap());
+        let mut world = World::started(&cluster, seed);
+        world.go(filling);
+        assert!(all_live(&world) && world.quotas.is_braked(), "a broker has died, or the brake is off: {world}");
+        if let Some(limit) = quota_of(&before, "p0", OWN_CLIENT) {
+            assert_eq!(quota_of(world.quotas.values(), "p0", OWN_CLIENT), Some(limit), "a way around a quota: {world}");
+        }
+        world.go(emptying);
+        assert!(all_live(&world) && *world.quotas.values() == before, "{world}");
+        assert!(world.counts.brakings <= 3, "{} brakings: {world}", world.counts.brakings);
+    }
+}
+
+#[test]
+fn the_heaviest_wait_and_write_again_within_two_minutes() {
+    for seed in seeds(20) {
+        let mut world = runaway(seed, 2);
+        world.go(&family::operators_quotas(&mut Rng::new(seed)));
+        world.go(&[Produce(Client::java("light", "orders", 20 * 1024)), Pass(30 * SEC)]);
+        assert!(says(&world, 0, Shortage::DISK_FILLS, "orders (4.0 MB/s)") && !world.quotas.is_braked(), "{world}");
+        world.wait(370 * SEC);
+        assert!(world.all().all(|node| says(&world, node, Shortage::BRAKE_ON, "16 kB/s")), "{world}");
+        make_room(&mut world, 105 * SEC);
+        let written = written_in(&mut world, 20 * SEC);
+        for (producer, written) in world.clients.producers.iter().zip(written) {
+            assert!(
+                written >= 15 * producer.client.rate && producer.tally.longest_pause < 2 * MIN,
+                "{written}: {world}"
+            );
+        }
+        assert_eq!((dead_and_brakings(&world), world.clients.producers[2].tally.longest_pause), ((0, 1), 0), "{world}");
+    }
+}
+
+/// Java gives up a record that has waited for two minutes, and buffers 32 MB.
+#[test]
+fn producers_keep_moving_until_the_disk_would_have_been_full() {
+    for seed in seeds(4) {
+        for (size, seconds) in [(8 * GIB, 120), (100 * GIB, 600), (LARGE, 3000)] {
+            let mut world = filling(&cluster(seed, size), seed, 4 * MIB * seconds, 2, 4 * MIB);
+            for _ in 0..seconds / 60 {
+                let written = written_in(&mut world, MIN)[0];
+                assert!(written > 16 * MIB, "{written} bytes in a minute: {world}");
+            }
+            world.wait(5 * seconds * SEC);
+            assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+        }
+    }
+}
+
+#[test]
+fn a_large_disk_lasts_for_hours_under_the_brake() {
+    let mut world = filling(&cluster(0, LARGE), 0, 50 * GIB, 4, 100 * MIB);
+    world.wait(5 * HOUR);
+    assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+}
+
+#[test]
+fn the_switch_lifts_the_brake_and_then_the_brokers_die() {
+    let mut world = runaway(0, 2);
+    world.wait(70 * SEC);
+    assert!(world.quotas.is_braked(), "{world}");
+    world.go(&[WatchdogOff(0), WatchdogOff(1), WatchdogOff(2), Pass(20 * SEC)]);
+    assert!(!world.quotas.is_braked(), "{world}");
+    world.wait(100 * SEC);
+    assert!(dead_and_brakings(&world).0 > 0 && world.counts.codes.contains(Shortage::BRAKE_UNUSED), "{world}");
+    let full = world.all().find(|node| world.hosts[*node].has_had_full_disk).unwrap();
+    assert!(says(&world, full, Shortage::DISK_FULL, "kafka-node disks rescue"), "{world}");
+}
+
+#[test]
+fn a_rescue_holds_in_spite_of_the_switch_until_there_is_room() {
+    let mut world = rescued(0);
+    world.hosts[0].is_throttled = true;
+    // Kafka's retention takes six minutes by default.
+    world.wait(7 * MIN);
+    assert!(world.hosts[0].is_throttled && all_live(&world) && world.quotas.is_braked(), "{world}");
+    make_room(&mut world, 150 * SEC);
+    assert!(!world.hosts[0].is_throttled && world.quotas.values().is_empty(), "{world}");
+}
+
+#[test]
+fn a_rescue_outlasts_a_long_log_recovery_but_not_a_later_switch() {
+    for seed in 0..3 {
+        let mut world = rescued(seed);
+        world.hosts[2].disks[0].size = LARGE;
+        world.hosts[2].disks[0].reserve = Found::Nothing;
+        world.go(&[
+            SlowRecovery(0, 700 * SEC),
+            SlowRecovery(1, 700 * SEC),
+            KillBroker(0),
+            KillBroker(1),
+            Pass(780 * SEC),
+        ]);
+        assert!(all_live(&world) && world.serves(0) && world.quotas.is_braked(), "{world}");
+        world.go(&[WatchdogOff(0), WatchdogOff(1), WatchdogOff(2), Pass(30 * SEC)]);
+        assert!(!world.quotas.is_braked(), "{world}");
+    }
+}
+
+#[test]
+fn one_full_disk_is_spared_but_not_the_second() {
+    let mut world = runaway(0, 2);
+    world.hosts[1].disks[0].size = 4 * GIB;
+    world.hosts[2].disks[0].size = LARGE;
+    world.wait(10 * MIN);
+    assert_eq!(dead_and_brakings(&world), (1, 0), "{world}");
+    world.wait(15 * MIN);
+    assert_eq!(dead_and_brakings(&world), (1, 1), "{world}");
+    assert!(
+        says(&world, 2, Shortage::BRAKE_ON, "") && says(&world, 1, Shortage::DISK_FULL, "partition orders-"),
+        "{world}"
+    );
+    // The node that has set the brake never returns.
+    world.drop_supervisor(1);
+    world.wait(100 * SEC);
+    assert!(world.quotas.is_braked(), "its supervisor may only be restarting: {world}");
+    world.wait(130 * SEC);
+    assert!(world.quotas.values().is_empty(), "{world}");
+}
+
+/// `orders` keeps what it has at the beginning, and some more bytes. All brokers check their retention at the same time,
+/// and first after a whole interval.
+fn keep_size(world: &mut World, more: u64) {
+    let first_check = world.now + world.cluster.retention_check;
+    world.hosts.iter_mut().flat_map(|it| &mut it.broker).for_each(|broker| broker.next_retention = Some(first_check));
+    let size = world.hosts[0].machine.log(0).expect("a log").size();
+    let retention = Retention { bytes: Some(size + more / 3), ..world.cluster.partitions[0].retention };
+    world.go(&[SetRetention("orders", retention)]);
+}
+
+fn with_retention(mut cluster: Cluster, check: Time, segment: u64) -> Cluster {
+    cluster.partitions.iter_mut().for_each(|it| it.retention.segment = segment);
+    Cluster { retention_check: check, ..cluster }
+}
+
+#[test]
+fn a_disk_that_is_steady_at_93_percent_brakes_no_producer() {
+    for (size, rate, period) in
+        [(LARGE, 100 * MIB, 300), (20 * GIB, 5 * MIB, 300), (SMALL, MIB / 4, 30), (SMALL, MIB, 5)]
+    {
+        for seed in seeds(10) {
+            let cluster = with_retention(cluster(seed, size), period * SEC, rate / 8);
+            let mut world = filling(&cluster, seed, size * 7 / 100 + rate * period, 2, rate);
+            keep_size(&mut world, 0);
+            world.wait((4 * period + 60) * SEC);
+            world.counts.codes.clear();
+            world.wait(40 * MIN);
+            assert!(
+                world.counts.brakings == 0 && world.counts.codes.is_empty(),
+                "{period} s, {:?}: {world}",
+                world.counts.codes
+            );
+        }
+    }
+}
+
+#[test]
+fn replicas_that_catch_up_brake_no_producer() {
+    let mut cluster = Cluster { fetch_speed: 100 * MIB, ..cluster(0, 20 * GIB) };
+    cluster.partitions.push(NewPartition::new("archive", &[0]));
+    let mut world = filling(&cluster, 0, 10 * GIB, 2, MIB);
+    world.hosts[0].disks[0].size = LARGE;
+    world.go(&[Step::Preload("archive", 20 * GIB, 0)]);
+    world.change(|image| image.partitions[4].state.replicas.extend([broker_id(1), broker_id(2)]));
+    world.wait(100 * SEC);
+    assert!(world.counts.brakings == 0 && says(&world, 1, Shortage::DISK_FULL, "archive"), "{world}");
+}
+
+#[test]
+fn other_files_brake_no_producer() {
+    let mut world = filling(&cluster(0, SMALL), 0, 480 * MIB, 2, MIB / 10);
+    for _ in 0..112 {
+        world.hosts.iter_mut().for_each(|it| it.disks[0].other_files += 4 * MIB);
+        world.wait(SEC);
+    }
+    assert!(world.counts.brakings == 0 && says(&world, 0, Shortage::DISK_FULL, "other files"), "{world}");
+    // The producers would fill the rest.
+    world.wait(30 * SEC);
+    assert!(world.quotas.is_braked(), "{world}");
+}
+
+#[test]
+fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
+    let mut world = runaway(0, 2);
+    world.go(&[SetQuota(Entity::client("p0"), 1e8), SetQuota(Entity::client("p1"), 2e8), Pass(5 * MIN)]);
+    world.quotas.edit().remove(&Entity::client("p1"));
+    let nameless = Client { library: Library::Nameless, ..Client::java("", "orders", MIB / 10) };
+    world.go(&[SetQuota(Entity::client("p0"), 5e4), Produce(nameless), Pass(MIN)]);
+    assert!(["of orders", "\"p0\""].iter().all(|words| says(&world, 0, Shortage::BRAKE_LEAKS, words)), "{world}");
+    make_room(&mut world, 400 * SEC);
+    assert_eq!(*world.quotas.values(), [(Entity::client("p0"), 5e4)].into(), "{world}");
+}
+
+#[test]
+fn a_slow_fill_by_many_light_producers_leaves_hours_too() {
+    let mut world = with_small_buffers(filling(&cluster(0, LARGE), 0, 11 * GIB, 50, MIB));
+    world.wait(6500 * SEC);
+    assert!(world.counts.codes.contains(Shortage::BRAKE_LEAKS), "{world}");
+    world.wait(5 * HOUR - 6500 * SEC);
+    assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+}
+
+#[test]
+fn a_node_that_cannot_read_the_others_brakes_at_the_last_moment() {
+    let mut world = runaway(0, 2);
+    world.hosts.iter_mut().for_each(|it| it.quirks.cannot_reach_store = true);
+    world.wait(5 * MIN);
+    assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+}
+
+/// Without the brake the disks are full after 120 s. It comes so late that what librdkafka leaks fills them a minute later.
+#[test]
+fn the_brake_holds_a_crowd_although_each_look_takes_seconds() {
+    for seed in seeds(20) {
+        let mut world = with_small_buffers(runaway(seed, 8));
+        for host in &mut world.hosts {
+            host.quirks.cannot_reach_store = true;
+            host.quirks.look_time = 8 * SEC;
+        }
+        world.wait(155 * SEC);
+        assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+    }
+}
+
+#[test]
+fn a_broker_with_old_metadata_does_not_undo_the_brake() {
+    for seed in seeds(20) {
+        let mut world = runaway(seed, 8);
+        for seconds in [110, 110, 80] {
+            world.hosts[0].quirks.old_quotas = Some(world.quotas.values().clone());
+            world.wait(seconds * SEC);
+        }
+        assert!(all_live(&world), "{world}");
+        world.hosts[0].quirks.old_quotas = None;
+        make_room(&mut world, 400 * SEC);
+        assert!(world.quotas.values().is_empty(), "{world}");
+    }
+}
+
+#[test]
+fn one_large_file_does_not_delay_the_brake() {
+    for seed in seeds(20) {
+        let mut world = runaway(seed, 2);
+        world.wait(10 * SEC);
+        world.go(&[Step::Leave(0, 60 * MIB), Step::Leave(1, 60 * MIB), Step::Leave(2, 60 * MIB), Pass(MIN)]);
+        assert!(all_live(&world), "{world}");
+    }
+}
+
+#[test]
+fn a_node_whose_disk_hangs_does_not_keep_the_brake_on() {
+    let mut world = runaway(0, 2);
+    world.wait(5 * MIN);
+    world.hosts[0].quirks.has_hung_watch = true;
+    make_room(&mut world, 10 * MIN);
+    assert!(world.quotas.values().is_empty(), "{world}");
+    let measured = world.stored(0).and_then(|it| it.facts.resources.as_ref()).expect("figures").at as u64;
+    assert!(measured >= world.wall_clock(0, world.now - 20 * SEC), "the hung job blocks the samples: {world}");
+}
+
+#[test]
+fn no_node_relies_on_a_quota_that_another_saw_long_ago() {
+    let mut world = runaway(0, 2);
+    world.go(&[Pass(5 * MIN), Step::Quirk(0, Quirk::FailingRequests(100)), Pass(40 * SEC)]);
+    let facts = world.stored(0).and_then(|it| it.facts.brake).expect("a presence");
+    assert!(facts.demand.is_some() && facts.quota.is_none(), "{facts:?}");
+}
+
+#[test]
+fn a_restart_does_not_stop_the_producers_while_there_is_room() {
+    for seed in seeds(4) {
+        let mut world = filling(&cluster(seed, 100 * GIB), seed, 4 * MIB * 600, 2, 4 * MIB);
+        world.wait(4 * MIN);
+        assert!(world.quotas.is_braked(), "{world}");
+        world.go(&[Reload(0)]);
+        for _ in 0..6 {
+            let written = written_in(&mut world, MIN)[0];
+            assert!(written > 16 * MIB, "{written} bytes in a minute: {world}");
+        }
+        world.wait(HOUR);
+        assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+    }
+}
+
+#[test]
+fn a_disk_that_rests_costs_few_looks_however_full_it_is() {
+    for (free, failures, most) in [(500 * GIB, 0, 1), (GIB, 0, 14), (GIB, 100, 14)] {
+        let mut world = filling(&cluster(0, LARGE), 0, free, 0, 0);
+        world.hosts.iter_mut().for_each(|it| it.quirks.failing_requests = failures);
+        world.wait(HOUR);
+        assert!(world.counts.looks <= 3 * most, "{} looks: {world}", world.counts.looks);
+    }
+}
+
+/// Kafka deletes whole segments, so the teeth differ, and the first ones come late.
+#[test]
+fn a_new_saw_tooth_on_a_tiny_disk_is_braked_only_in_its_last_minute_and_not_for_long() {
+    for seed in seeds(20) {
+        for (rate, most) in [(MIB / 2, 0), (MIB, 1)] {
+            let cluster = with_retention(cluster(seed, SMALL), 10 * SEC, 2 * MIB / 3);
+            let mut world = with_small_buffers(filling(&cluster, seed, 54 * MIB, 1, rate));
+            keep_size(&mut world, 4 * MIB);
+            world.wait(10 * MIN);
+            assert!(world.counts.brakings <= most && !world.quotas.is_braked() && all_live(&world), "{rate}: {world}");
+        }
+    }
+}
+
+/// It deletes a third of what comes.
+#[test]
+fn a_retention_that_deletes_too_little_does_not_hide_a_runaway() {
+    for seed in seeds(20) {
+        let mut world = filling(&with_retention(cluster(seed, SMALL), 15 * SEC, MIB / 4), seed, 480 * MIB, 2, 4 * MIB);
+        let length = |world: &World| world.hosts[0].machine.log(0).expect("a log").len();
+        let at_first = length(&world);
+        for _ in 0..450 {
+            let bytes = Some(at_first + (length(&world) - at_first) / 3 * 2);
+            world
+                .go(&[SetRetention("orders", Retention { bytes, ..world.cluster.partitions[0].retention }), Pass(SEC)]);
+        }
+        assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+    }
+}

@@ -1,0 +1,77 @@
+//! The watchdog, the reboot gate and rolling restarts under load, and several emergencies at once.
+
+use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::model::{Automatic, RollVerb};
+
+use crate::clock::{MIN, SEC};
+use crate::nodes::families::emergencies::{all_at_once, two_topics};
+use crate::nodes::schedule::Step::{Down, Freeze, Heal, Pass, Reboot, Roll, Thaw, WatchdogOff};
+use crate::nodes::schedule::{Halt, Kind, Schedule};
+use crate::nodes::world::World;
+
+fn clusters() -> impl Iterator<Item = World> {
+    Kind::MAIN.into_iter().zip(0..).map(|(kind, seed)| {
+        let Schedule { cluster, steps } = two_topics(kind);
+        let mut world = World::started(&cluster, seed);
+        world.go(&steps);
+        world
+    })
+}
+
+fn longest_stand(world: &World) -> u64 {
+    world.clients.producers.iter().map(|it| it.tally.longest_stand).max().expect("a producer")
+}
+
+#[test]
+fn a_slow_disk_filling_disks_and_a_power_cut_meet_the_real_guard() {
+    for seed in 0..3 {
+        let Schedule { cluster, steps } = all_at_once(seed);
+        let mut world = World::started(&cluster, seed);
+        world.go(&steps);
+        let actions = [Automatic::TakeOut, Automatic::Brake, Automatic::Reserve, Automatic::WriteBack];
+        assert!(actions.iter().all(|it| world.counts.acted.contains(it)), "{:?}: {world}", world.counts.acted);
+        assert!(world.counts.holds > 0 && world.lost_bytes() == 0, "{:?}: {world}", world.counts);
+        assert!(world.quotas.values().is_empty() && !world.hosts.iter().any(|it| it.has_had_full_disk), "{world}");
+    }
+}
+
+#[test]
+fn a_rolling_reboot_stops_no_writes() {
+    for mut world in clusters() {
+        world.go(&[Roll(RollVerb::Reboot), Pass(10 * MIN), Heal]);
+        let roll = world.documents.roll.as_ref().expect("a rolling restart");
+        assert!(roll.state == RollState::Done && world.documents.lock.holders.is_empty(), "{world}");
+        assert!(world.hosts.iter().all(|it| it.boots == 1) && longest_stand(&world) < 3 * SEC, "{world}");
+    }
+}
+
+#[test]
+fn three_reboots_at_once_take_turns() {
+    for mut world in clusters() {
+        world.go(&[Reboot(0), Reboot(1), Reboot(2), Pass(10 * MIN), Heal]);
+        assert!(world.hosts.iter().all(|it| it.boots == 1) && longest_stand(&world) < 3 * SEC, "{world}");
+        assert!(world.lost_bytes() == 0 && world.counts.unwritten.is_empty(), "{world}");
+    }
+}
+
+#[test]
+fn a_dead_machine_is_fenced_sooner_than_kafka_would() {
+    for mut world in clusters() {
+        let follower = world.all().find(|node| world.quorum.leader != Some(*node)).expect("a follower");
+        world.go(&[Down(follower, Halt::PowerCut, MIN), Pass(MIN), Heal]);
+        assert!(
+            world.counts.acted.contains(&Automatic::FenceDeadMachine) && longest_stand(&world) < 8 * SEC,
+            "{world}"
+        );
+    }
+}
+
+#[test]
+fn a_frozen_broker_is_restarted_unless_the_watchdog_is_off() {
+    for mut world in clusters() {
+        world.go(&[WatchdogOff(0), Freeze(0), Pass(3 * MIN)]);
+        assert!(world.is_frozen(0) && world.hosts[0].machine.state.spent.is_empty(), "{world}");
+        world.go(&[Thaw(0), Heal, Freeze(1), Pass(3 * MIN)]);
+        assert!(world.is_healthy() && world.counts.acted.contains(&Automatic::RestartHung), "{world}");
+    }
+}

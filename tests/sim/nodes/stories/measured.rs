@@ -1,0 +1,135 @@
+//! The test of the models: each of these faults of kafka-node was first seen on real JVMs, and its figures there are in
+//! the comments. When one is corrected, its story asserts the right result instead.
+
+use kafka_node_core::model::{MIB, Shortage};
+use kafka_node_core::space::quotas::{Brake, Rate};
+
+use crate::clock::{MIN, MS, SEC};
+use crate::nodes::families::emergencies::{EVENTS, cut_all, two_topics};
+use crate::nodes::families::{ordinary, slow_disks};
+use crate::nodes::kafka::producers::Tally;
+use crate::nodes::schedule::Step::{Heal, KillBroker, Pass, Reload};
+use crate::nodes::schedule::{Kind, Schedule};
+use crate::nodes::twins::all_actions;
+use crate::nodes::world::World;
+
+/// The worlds with kafka-node's actions, and without them.
+fn with_twin(schedule: &Schedule) -> [World; 2] {
+    [Vec::new(), all_actions()].map(|reporting| {
+        let mut world = World::new(&schedule.cluster, 0);
+        world.reporting = reporting;
+        assert!(world.run(&schedule.steps).is_ok(), "{world}");
+        world
+    })
+}
+
+fn tally(world: &World, producer: usize) -> Tally {
+    world.clients.producers[producer].tally
+}
+
+fn failed_records(world: &World, producer: usize) -> u64 {
+    tally(world, producer).failed / world.cluster.record_size
+}
+
+fn quota(world: &World) -> Option<u64> {
+    Brake::of(world.quotas.values()).rate().map(Rate::bytes)
+}
+
+fn is_unharmed(world: &World) -> bool {
+    let tallies = || world.clients.producers.iter().map(|it| it.tally);
+    tallies().all(|it| it.failed == 0 && it.without_writes == 0 && it.acknowledged > it.wanted / 100 * 99)
+}
+
+/// The quota fell to 16 kB/s at 129 MB free, the topic stayed at 152 of 200 MB, and 302 records failed.
+#[test]
+fn the_brake_stops_the_retention_that_would_free_the_disk() {
+    let [ours, twin] = with_twin(&ordinary::full_by_design(0));
+    let size = ours.hosts[0].machine.log(0).expect("a log").size();
+    assert!(quota(&ours) == Some(16 * 1024) && (130 * MIB..200 * MIB).contains(&size), "{size}: {ours}");
+    assert!((200..700).contains(&failed_records(&ours, 0)), "{ours}");
+    assert!(is_unharmed(&twin), "{twin}");
+}
+
+/// Both producers fell to 16 kB/s, and about 330 records of each failed in the first 200 s.
+#[test]
+fn one_old_record_with_one_replica_stops_the_whole_cluster() {
+    let [ours, twin] = with_twin(&ordinary::forgotten_topic(0));
+    assert!(quota(&ours) == Some(16 * 1024) && failed_records(&ours, 0).min(failed_records(&ours, 1)) > 300, "{ours}");
+    assert!(twin.hosts[0].has_had_full_disk && is_unharmed(&twin), "{twin}");
+}
+
+/// Three minutes after the load, the orders were still held at 1 MB/s, and each waited 34 s.
+#[test]
+fn a_load_that_fits_leaves_the_brake_on() {
+    let [ours, twin] = with_twin(&ordinary::nightly_load(0));
+    assert!(quota(&ours).is_some_and(|it| it <= 2 * MIB) && ours.hosts[0].free(0) > 1450 * MIB, "{ours}");
+    assert!((15 * SEC..70 * SEC).contains(&tally(&ours, 0).longest_wait), "{ours}");
+    assert!(is_unharmed(&twin), "{twin}");
+}
+
+/// The brake was on 10 s after the reload, and still after three minutes. Records waited up to 35 s.
+#[test]
+fn a_reload_brakes_a_steady_disk() {
+    let mut schedule = ordinary::reload_while_full(0);
+    let [ours, twin] = with_twin(&schedule);
+    assert!(ours.quotas.is_braked() && (15 * SEC..70 * SEC).contains(&tally(&ours, 0).longest_wait), "{ours}");
+    assert!(is_unharmed(&twin), "{twin}");
+    schedule.steps.retain(|step| !matches!(step, Reload(_)));
+    let [without_reload, _] = with_twin(&schedule);
+    assert!(without_reload.counts.brakings == 0 && is_unharmed(&without_reload), "{without_reload}");
+}
+
+/// 160 s after the second pause the broker was still down, for 56 more minutes. Another broker's crash then stopped the
+/// writes for 19 s, against 0.3 s before.
+#[test]
+fn two_short_pauses_keep_a_broker_with_a_sound_disk_down_for_an_hour() {
+    let cluster = slow_disks::cluster(Kind::of_seed(0), 3);
+    let pauses = |world: &mut World| {
+        world.go(&[slow_disks::orders(&cluster), Pass(30 * SEC), KillBroker(1), Pass(SEC), Heal, Pass(MIN)]);
+        assert!(tally(world, 0).longest_stand < 3 * SEC, "{world}");
+        world.go(&ordinary::snapshot(20 * SEC, 0));
+        world.go(&[Heal, Pass(MIN)]);
+        world.go(&ordinary::snapshot(20 * SEC, 160 * SEC));
+        assert!(world.hosts[0].removal.times.len() == 2 && !world.serves(0), "{world}");
+    };
+    let mut world = World::started(&cluster, 0);
+    pauses(&mut world);
+    world.wait(50 * MIN);
+    assert!(!world.serves(0), "{world}");
+
+    let mut world = World::started(&cluster, 0);
+    pauses(&mut world);
+    world.go(&[KillBroker(1), Pass(2 * MIN)]);
+    assert!(tally(&world, 0).longest_stand > 3 * SEC, "{world}");
+}
+
+/// One disk was slow for a moment, and was last written 25 s before the cut. Its node booted 12 s after the others, and
+/// led. They lost 20 and 25 s, where a cut otherwise costs less than a second.
+#[test]
+fn after_a_power_cut_the_replica_that_knows_it_is_behind_leads() {
+    let lost_seconds = |pause| {
+        let Schedule { cluster, steps } = two_topics(Kind::of_seed(0));
+        let mut world = World::started(&cluster, 0);
+        world.go(&steps);
+        world.go(&ordinary::snapshot(pause, 2 * MIN));
+        let oldest = |world: &World| world.hosts[0].machine.log(3).and_then(|log| log.dirty_since).unwrap_or(world.now);
+        let limit = world.now + MIN;
+        while world.now - oldest(&world) < 25 * SEC && world.now < limit {
+            world.wait(250 * MS);
+        }
+        let cut_at = world.wall_clock(0, world.now);
+        world.go(&cut_all(12 * SEC));
+        world.go(&[Heal, Pass(2 * MIN)]);
+        let lost = world.lost_bytes() as f64 / EVENTS as f64;
+        let since = world.counts.unwritten.iter().map(|it| it.since).min().expect("a warning");
+        assert!((cut_at - since) as f64 / 1000.0 >= lost - 0.5, "the warning names too little: {lost} s; {world}");
+        assert_eq!(world.counts.codes.contains(Shortage::DISK_SLOW), pause > 0, "{world}");
+        (lost, world.counts.truncated as f64 / EVENTS as f64)
+    };
+    let (lost, truncated) = lost_seconds(12 * SEC);
+    assert!(
+        (20.0..30.0).contains(&lost) && truncated > 1.8 * lost,
+        "{lost} s lost, {truncated} s truncated by two brokers"
+    );
+    assert!(lost_seconds(0).0 <= 1.0);
+}
