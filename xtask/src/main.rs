@@ -17,6 +17,7 @@ mod release;
 mod suite;
 mod task;
 mod testbed;
+mod twins;
 
 use std::process::ExitCode;
 
@@ -44,6 +45,8 @@ enum Command {
         #[command(subcommand)]
         figure: bench::Figure,
     },
+    /// Compare simulated schedules with their twins, in which the automatic actions only report
+    Twins(twins::Options),
     /// Build the package for CentOS 7, EL8 and EL9, and print what it requires
     Rpm(PackageArgs),
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires
@@ -99,6 +102,7 @@ fn run(command: &Command) -> Result<()> {
     match command {
         Command::Demo(options) => demo::run(task, options),
         Command::Test(options) => suite::run(task, options),
+        Command::Twins(options) => twins::run(task, options),
         Command::Rpm(args) => package::run(task, Family::Rpm, &args.options).map(|_| ()),
         Command::Deb(args) => package::run(task, Family::Deb, &args.options).map(|_| ()),
         Command::Policy => policy::check(task),

@@ -405,11 +405,16 @@ fn packages() -> Result<Command> {
     Ok(command)
 }
 
-/// Runs the simulations with this share of their schedules. An overflow in a decision fails them.
+/// Runs the simulations with this share of their schedules.
 fn simulations(task: &Task, percent: &str) -> Command {
+    job::at_lowest_priority(optimised_simulation(task).env("KAFKA_NODE_SIM_PERCENT", percent))
+}
+
+/// Runs the tests of the simulation. An overflow in a decision fails them.
+pub fn optimised_simulation(task: &Task) -> Command {
     let mut command = tests(task, &SIM);
-    command.env("KAFKA_NODE_SIM_PERCENT", percent).env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true");
-    job::at_lowest_priority(&command)
+    command.env("CARGO_PROFILE_FAST_OVERFLOW_CHECKS", "true");
+    command
 }
 
 fn last_release(task: &Task) -> Result<PathBuf> {
