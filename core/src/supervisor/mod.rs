@@ -1,6 +1,6 @@
 //! The decisions of one node's supervisor, as a pure state machine: when ZooKeeper and Kafka start, stop and restart.
 //!
-//! `runtime::node` passes it events and the time, and executes the actions that it returns. Start reading at [`event`],
+//! `node::Node` passes it events and the time, and passes on the actions that it returns. Start reading at [`event`],
 //! which defines both, and at [`node`], which combines the services. Side effects are in `runtime`, `jvm` and
 //! `cluster`.
 //!

@@ -1,6 +1,6 @@
 //! The supervisor of one node: its services, the quorum that they depend on, the stop, and the node's own state.
 //!
-//! `runtime::node` and the simulation in `tests/sim` call it. It has no side effects: it receives events and the time,
+//! `node::Node` and the simulation in `tests/sim` call it. It has no side effects: it receives events and the time,
 //! and returns actions, so that a test can simulate thousands of starts and crashes per second.
 
 use std::collections::VecDeque;
