@@ -124,7 +124,10 @@ impl EmptyMember {
         match directory {
             // An operator can allow a new cluster, or the start in a quorum that kafka-node cannot see.
             Some(_) if consent.exists() => own = Voter::New,
-            None if fs::remove_file(&consent).is_ok() => return Ok(Admission::Start),
+            None if fs::remove_file(&consent).is_ok() => {
+                end_own_lead(config, role, inquire);
+                return Ok(Admission::Start);
+            }
             Some(_) | None => {}
         }
         let own = Member { directory, ..Member::believed(own) };
@@ -166,8 +169,8 @@ impl EmptyMember {
             announce_new_cluster(config, role, &members, &passwords);
         }
         let has_quorum = members.iter().any(Member::is_in_quorum);
-        if start == EmptyStart::Join && role == Role::Controller && !has_quorum {
-            let _ = inquire(config, Inquiry::Resignation { controller: config.this_node().controller });
+        if start == EmptyStart::Join && !has_quorum {
+            end_own_lead(config, role, inquire);
         }
         let is_formed = self.listener.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
         if start == EmptyStart::Wait && !is_formed {
@@ -175,6 +178,13 @@ impl EmptyMember {
         }
         let _ = fs::remove_file(consent);
         Ok(if start == EmptyStart::Form || is_formed { Admission::NewCluster } else { Admission::Start })
+    }
+}
+
+/// Ends the epoch of the controllers that still take this node's for the leader. Without its log, it would exit for that.
+fn end_own_lead(config: &Config, role: Role, inquire: Inquire) {
+    if role == Role::Controller {
+        let _ = inquire(config, Inquiry::Resignation { controller: config.this_node().controller });
     }
 }
 
