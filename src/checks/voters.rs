@@ -81,15 +81,16 @@ pub fn reported_by_few(config: &Config, role: Role, names: &[NodeName], voters: 
     let state = minority_report(voters)?;
     let nodes = names.iter().zip(voters).filter(|(_, voter)| **voter == state);
     let nodes = nodes.map(|(name, _)| name.to_string()).collect::<Vec<_>>().join(", ");
-    let (report, fact) = match state == Voter::InQuorum {
-        true => ("a quorum".to_owned(), "in a quorum"),
-        false => (format!("a running {role}"), "running"),
+    // A member joins one that has no quorum only if all members respond.
+    let (report, fact, first) = match state == Voter::InQuorum {
+        true => ("a quorum".to_owned(), "in a quorum", "check that this node reaches the other members; or, "),
+        false => (format!("a running {role}"), "running", ""),
     };
     let text = format!(
         "{role} has no data, and {report} is reported only by {nodes}, without a proof: another host could send that reply"
     );
     let remedy = format!(
-        "check that this node reaches the other members; or, only if kafka-node status on {nodes} shows its {role} {fact}: touch {}",
+        "{first}only if kafka-node status on {nodes} shows its {role} {fact}: touch {}",
         config.paths.runtime_dir.join(START_EMPTY).display()
     );
     Some(Guard::MemberEmpty.holds(role, text, remedy))

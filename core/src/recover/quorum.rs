@@ -130,8 +130,8 @@ pub enum Refusal {
     NewerServer(NodeName),
     #[error(
         "a static quorum needs all of its controllers: start kafka-node on {}, or on new machines with those names and \
-         ids. They copy this node's metadata; then run recover again. With Kafka 3.9 or later, recover needs no other \
-         machine if all nodes have [controller] quorum = \"dynamic\"",
+         ids. They copy this node's metadata; if one waits instead, kafka-node why there names the cure. Then run recover \
+         again. With Kafka 3.9 or later, recover needs no other machine if all nodes have [controller] quorum = \"dynamic\"",
         names(.0)
     )]
     NeedsMachines(Vec<NodeName>),
