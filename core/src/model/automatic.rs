@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 pub enum Automatic {
     RestartExited,
     FenceExited,
+    EndEpoch,
     FenceSilent,
     FenceDeadMachine,
     RestartHung,
@@ -22,10 +23,13 @@ pub enum Automatic {
     ElectPreferredLeaders,
     Brake,
     Reserve,
+    EndThrottle,
     WriteBack,
     RestoreMinInsync,
+    CreateTopic,
     MaintainTopics,
     ReloadCertificate,
+    ReloadForSecret,
     ArchiveClasses,
     FinishUpgrade,
 }
@@ -33,7 +37,8 @@ pub enum Automatic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ActionMode {
     Acts,
-    /// The action changes nothing. Its warnings stay.
+    /// The action does not begin, and what it has in force ends: a quota is lifted, a reserve removed, a broker started.
+    /// Its warnings stay.
     Reports,
 }
 
@@ -89,9 +94,10 @@ impl Modes {
 }
 
 impl Automatic {
-    pub const ALL: [Automatic; 21] = [
+    pub const ALL: [Automatic; 25] = [
         Automatic::RestartExited,
         Automatic::FenceExited,
+        Automatic::EndEpoch,
         Automatic::FenceSilent,
         Automatic::FenceDeadMachine,
         Automatic::RestartHung,
@@ -105,10 +111,13 @@ impl Automatic {
         Automatic::ElectPreferredLeaders,
         Automatic::Brake,
         Automatic::Reserve,
+        Automatic::EndThrottle,
         Automatic::WriteBack,
         Automatic::RestoreMinInsync,
+        Automatic::CreateTopic,
         Automatic::MaintainTopics,
         Automatic::ReloadCertificate,
+        Automatic::ReloadForSecret,
         Automatic::ArchiveClasses,
         Automatic::FinishUpgrade,
     ];
@@ -135,6 +144,14 @@ impl Automatic {
                 budget: Budget::Unlimited,
                 switch: Switch::None("that broker serves no client any more"),
             },
+            Automatic::EndEpoch => Description {
+                name: "end-epoch",
+                trigger: "the others take this node's controller for the leader, but it has exited or lost its log",
+                effect: "tells them so, and they elect another leader at once",
+                worst_case: "the quorum has one election more",
+                budget: Budget::Own("once for each exit"),
+                switch: Switch::None("that controller cannot lead any more"),
+            },
             Automatic::FenceSilent => Description {
                 name: "fence-silent",
                 trigger: "this node's broker does not respond and does no work, or its disk is stalled",
@@ -153,8 +170,8 @@ impl Automatic {
             },
             Automatic::RestartHung => Description {
                 name: "restart-hung",
-                trigger: "a JVM has made no progress for [watchdog] hang_after",
-                effect: "takes a thread dump, and restarts it",
+                trigger: "a JVM is frozen, deadlocked or only collects garbage, or its broker can no longer register or change an ISR",
+                effect: "restarts it, after a thread dump if that can show the cause",
                 worst_case: "a broker that would have gone on is killed, and must recover its logs",
                 budget: Budget::Watchdog,
                 switch: Switch::Watchdog,
@@ -226,7 +243,7 @@ impl Automatic {
             Automatic::Brake => Description {
                 name: "brake",
                 trigger: "producers are about to fill a disk that the cluster needs",
-                effect: "sets a quota for all producers",
+                effect: "sets a quota for all producers; after kafka-node disks rescue, also if it is switched off",
                 worst_case: "producers of all topics wait, and give up records when their timeouts end",
                 budget: Budget::Unlimited,
                 switch: Switch::WatchdogOrKey("[disks] brake"),
@@ -238,6 +255,14 @@ impl Automatic {
                 worst_case: "the disk is full earlier, by the size of that file",
                 budget: Budget::Own("one file on each disk"),
                 switch: Switch::Key("[disks] reserve"),
+            },
+            Automatic::EndThrottle => Description {
+                name: "end-throttle",
+                trigger: "a disk has room again after kafka-node disks rescue",
+                effect: "removes the throttle that the rescue has set for the replication to this broker",
+                worst_case: "the broker catches up at full speed",
+                budget: Budget::Own("once after each rescue"),
+                switch: Switch::None("it is the last step of a command"),
             },
             Automatic::WriteBack => Description {
                 name: "write-back",
@@ -255,11 +280,19 @@ impl Automatic {
                 budget: Budget::Own("once for each topic"),
                 switch: Switch::Watchdog,
             },
+            Automatic::CreateTopic => Description {
+                name: "create-topic",
+                trigger: "a cluster without ZooKeeper has no topic for the nodes' shared documents",
+                effect: "creates it",
+                worst_case: "a tool that manages all topics reports a difference",
+                budget: Budget::Own("once"),
+                switch: Switch::None("the maintenance lock and the watchdog's switch of the cluster are in that topic"),
+            },
             Automatic::MaintainTopics => Description {
                 name: "maintain-topics",
-                trigger: "one of kafka-node's own topics is missing, or lacks a setting or an ACL",
-                effect: "adds what is missing",
-                worst_case: "a tool that manages all topics reports a difference",
+                trigger: "the topic for the states of the nodes is missing, or one of kafka-node's topics lacks a setting or an ACL",
+                effect: "adds what is missing, and raises min.insync.replicas to 2 once the topic has three replicas",
+                worst_case: "kafka-node's shared documents take no writes while two of their brokers are down",
                 budget: Budget::Unlimited,
                 switch: Switch::Watchdog,
             },
@@ -270,6 +303,14 @@ impl Automatic {
                 worst_case: "clients that do not trust the new certificate cannot connect",
                 budget: Budget::Own("after a failure, a pause that doubles up to an hour"),
                 switch: Switch::None("the operator has replaced the key store"),
+            },
+            Automatic::ReloadForSecret => Description {
+                name: "reload-for-secret",
+                trigger: "a file with a secret has arrived that was missing at the start",
+                effect: "reloads the supervisor, which also loads the present configuration",
+                worst_case: "an edit of the configuration counts without a reload by the operator",
+                budget: Budget::Own("twice a minute"),
+                switch: Switch::None("a JVM waits for that secret"),
             },
             Automatic::ArchiveClasses => Description {
                 name: "archive-classes",

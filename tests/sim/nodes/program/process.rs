@@ -206,7 +206,11 @@ impl World {
     fn perform(&mut self, node: usize, action: Action) -> Result<(), Broken> {
         match action {
             Action::Spawn { role, run } => {
-                if role != Role::Kafka || self.is_combined(node) {
+                let host = &self.hosts[node];
+                let is_member = role != Role::Kafka || self.is_combined(node);
+                let runs = (is_member && host.member.is_some()) || (role == Role::Kafka && host.broker.is_some());
+                hold!(no_jvm_starts_while_its_last_run_lives(role, runs));
+                if is_member {
                     self.start_member(node, run);
                 }
                 if role == Role::Kafka {
@@ -259,7 +263,21 @@ impl World {
                 self.log(node, || notice.to_string());
                 self.observe(node, &notice)?;
             }
-            _ => {}
+            // The models have no use for these: a signal is never lost, a stalled broker never unfences itself, an
+            // election begins at once, a stop needs no quorum, and the settings never change.
+            Action::TerminateAgain { .. }
+            | Action::Dump { .. }
+            | Action::KeepFenced { .. }
+            | Action::EndEpoch
+            | Action::AnswerAsZooKeeper { .. }
+            | Action::UseSettings { .. }
+            | Action::ForgetReplacement
+            | Action::SyncSnapshots
+            | Action::AnswerReboot(_)
+            | Action::OrderClusterStop
+            | Action::WithdrawClusterStop
+            | Action::Ready
+            | Action::Stopping => {}
         }
         Ok(())
     }
