@@ -59,7 +59,8 @@ impl World {
 
     /// Ends early if the cluster does not heal.
     fn take_all(&mut self, steps: &[Step]) -> Result<Ending, Broken> {
-        for step in steps {
+        for (number, step) in steps.iter().enumerate() {
+            self.steps_left = steps.len() - number - 1;
             if self.is_traced && !matches!(step, Step::Pass(..=SEC)) {
                 println!("{:>10.3} s ===== {step:?}", self.now as f64 / SEC as f64);
             }

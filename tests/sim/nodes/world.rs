@@ -170,6 +170,8 @@ pub struct World {
     pub moved: Time,
     /// The node that the only faults since the cluster was healthy have hit.
     pub only_victim: Option<usize>,
+    /// Of the schedule, after the present one.
+    pub steps_left: usize,
     /// The operator waits for a command.
     pub runs_command: bool,
     /// By time and number, each with its node and that node's instance.
@@ -252,6 +254,7 @@ impl World {
             counts: Counts::default(),
             moved: 0,
             only_victim: None,
+            steps_left: 0,
             runs_command: false,
             tasks: BTreeMap::new(),
             number: 100,

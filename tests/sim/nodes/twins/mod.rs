@@ -1,9 +1,9 @@
-//! The proof that kafka-node is never worse than plain Kafka. Each schedule runs again with the same cluster, load and
-//! faults, but with actions that only report. `score` has the rules of the comparison.
+//! The check of the promise that kafka-node is never worse than plain Kafka. Each schedule runs again with the same
+//! cluster, load and faults, but with actions that only report: all of them, or one of those that have acted. `score` has
+//! the rules of the comparison. `cargo test` takes only the first kind of twin.
 //!
-//! `cargo xtask twins` runs the test below with `KAFKA_NODE_SIM_TWINS` set to the seconds that it may take, or to 0 for
-//! the test's own seeds. It then also gives each action that has acted a twin of its own. `KAFKA_NODE_SIM_FAMILY` chooses
-//! one family, and `KAFKA_NODE_SIM_FIRST` the first seed.
+//! `cargo xtask twins` runs the test below with `KAFKA_NODE_SIM_TWINS` set to the seconds that it may take.
+//! `KAFKA_NODE_SIM_FAMILY` chooses one family. With `KAFKA_NODE_SIM_FIRST` the seeds begin there, and are not the test's.
 
 mod score;
 mod table;
@@ -13,63 +13,91 @@ use std::time::{Duration, Instant};
 
 use kafka_node_core::model::Automatic;
 
+use crate::clock::{SEC, Time};
 use crate::invariants::Broken;
 use crate::{from_environment, percent};
 
 use self::score::{Comparison, Outcome};
 use super::families::{FAMILIES, Family, WEEK};
+use super::reach::Ending;
+use super::schedule::Step;
 use super::world::World;
 
-/// The families in which kafka-node is known to be worse than its twin. Each is a fault, and its correction removes it here.
-const LOSING: [&str; 7] = [
-    "slow-disk",
-    "all-at-once",
-    "full-by-design",
-    "forgotten-topic",
-    "nightly-load",
-    "reload-while-full",
-    "hourly-snapshots",
+/// Where kafka-node is known to be worse than its twin: the family, the action that the twin lacks, and in what. Each is
+/// a fault, and its correction removes it here.
+const LOSING: &[(&str, &str, &str)] = &[
+    ("slow-disk", "all", "harm to served clients"),
+    ("slow-disk", "take-out", "harm to served clients, time without writes"),
+    ("power-cut", "take-out", "lost records"),
+    ("all-at-once", "all", "failed records, time without writes"),
+    ("all-at-once", "take-out", "failed records, time without writes"),
+    ("full-by-design", "all", "harm to served clients"),
+    ("full-by-design", "brake", "harm to served clients"),
+    ("full-by-design", "reserve", "harm to served clients"),
+    ("forgotten-topic", "all", "harm to served clients"),
+    ("forgotten-topic", "brake", "harm to served clients"),
+    ("forgotten-topic", "reserve", "failed records, throughput"),
+    ("nightly-load", "all", "harm to served clients"),
+    ("nightly-load", "brake", "harm to served clients"),
+    ("nightly-load", "reserve", "harm to served clients"),
+    ("reload-while-full", "all", "harm to served clients"),
+    ("reload-while-full", "brake", "harm to served clients"),
+    ("reload-while-full", "reserve", "harm to served clients"),
+    ("hourly-snapshots", "all", "time without a replica"),
+    ("hourly-snapshots", "take-out", "time without a replica"),
 ];
+
+/// The time in which a cluster that has just healed takes the records that have waited.
+const DRAIN: Time = 20 * SEC;
 
 /// By the index of the family, and the action that only reports in the twin; `None` for all.
 type Comparisons = BTreeMap<(usize, Option<Automatic>), Comparison>;
 
-/// With these only reporting, a node does what plain Kafka under systemd does, but still protects the last copy.
+/// All that have a switch. A node then still restarts and fences a broker that has exited, and protects the last copy.
 pub fn all_actions() -> Vec<Automatic> {
     Automatic::ALL.into_iter().filter(|action| action.can_only_report()).collect()
 }
 
-fn run(family: &Family, seed: u64, reporting: Vec<Automatic>) -> World {
+/// Also returns the actions that have acted.
+fn run(family: &Family, seed: u64, reporting: Vec<Automatic>) -> (Outcome, Vec<Automatic>) {
     let schedule = (family.schedule)(seed);
     let mut world = World::new(&schedule.cluster, seed);
     if world.is_traced {
         println!("\n===== {}, seed {seed}; these actions only report: {reporting:?}", family.name);
     }
     world.reporting = reporting;
-    if let Err(Broken { invariant, seen }) = world.run(&schedule.steps) {
-        panic!("broke `{invariant}`: {seen}\nreplay: cargo xtask twins --family {} --seed {seed}", family.name);
+    let mut ending = world.run(&schedule.steps);
+    if ending == Ok(Ending::Healthy) && matches!(schedule.steps.last(), Some(Step::Heal)) {
+        ending = world.pass(DRAIN).map(|()| Ending::Healthy);
     }
-    world
+    match ending {
+        Ok(ending) => (Outcome::of(&world, ending), world.counts.acted.into_iter().collect()),
+        Err(Broken { invariant, seen }) => {
+            panic!("broke `{invariant}`: {seen}\nreplay: cargo xtask twins --family {} --seed {seed}", family.name)
+        }
+    }
 }
 
 fn compare(comparisons: &mut Comparisons, index: usize, seed: u64, by_action: bool) {
     let family = &FAMILIES[index];
-    let world = run(family, seed, Vec::new());
-    let ours = Outcome::of(&world);
-    let single = world.counts.acted.iter().copied().map(Some).take(if by_action { usize::MAX } else { 0 });
-    for action in [None].into_iter().chain(single) {
-        let twin = run(family, seed, action.map_or_else(all_actions, |action| vec![action]));
-        comparisons.entry((index, action)).or_default().add(seed, &ours, &Outcome::of(&twin));
+    let (ours, acted) = run(family, seed, Vec::new());
+    let single = if by_action { acted } else { Vec::new() };
+    for action in [None].into_iter().chain(single.into_iter().map(Some)) {
+        let (twin, _) = run(family, seed, action.map_or_else(all_actions, |action| vec![action]));
+        comparisons.entry((index, action)).or_default().add(seed, &ours, &twin);
     }
 }
 
 /// Gives each of the families about the same time, but at least one seed.
 fn compare_for(time: Duration, families: &[usize], first: u64) -> Comparisons {
+    println!("twins: the seeds begin with {first}");
     let mut comparisons = Comparisons::new();
     let mut spent = Vec::from_iter(families.iter().map(|index| (Duration::ZERO, *index, first)));
     let began = Instant::now();
     while let Some((took, index, seed)) = spent.iter_mut().min() {
-        if *seed != first && began.elapsed() >= time {
+        if *seed == first {
+            println!("twins: {} begins", FAMILIES[*index].name);
+        } else if began.elapsed() >= time {
             break;
         }
         let before = Instant::now();
@@ -80,38 +108,54 @@ fn compare_for(time: Duration, families: &[usize], first: u64) -> Comparisons {
     comparisons
 }
 
+/// A week has a twin for each action only with fresh seeds, because each of them takes long.
+fn compare_usual_seeds(families: &[usize], by_action: bool) -> Comparisons {
+    let mut comparisons = Comparisons::new();
+    for index in families.iter().copied() {
+        let Family { name, seeds, .. } = FAMILIES[index];
+        let began = Instant::now();
+        (0..seeds).for_each(|seed| compare(&mut comparisons, index, seed, by_action && name != WEEK));
+        println!("twins: {name} took {:.1} s", began.elapsed().as_secs_f64());
+    }
+    comparisons
+}
+
+/// The rows that lose, as in [`LOSING`].
+fn losing(comparisons: &Comparisons) -> Vec<(&'static str, &'static str, String)> {
+    let rows = comparisons
+        .iter()
+        .map(|((index, action), it)| (FAMILIES[*index].name, name_of(*action), it.defeats().join(", ")));
+    rows.filter(|(.., defeats)| !defeats.is_empty()).collect()
+}
+
+fn name_of(action: Option<Automatic>) -> &'static str {
+    action.map_or("all", |action| action.describe().name)
+}
+
 #[test]
 fn the_families_that_lose_against_their_twin_are_the_known_ones() {
     let seconds = from_environment("KAFKA_NODE_SIM_TWINS");
+    let is_thorough = seconds.is_some() || percent() > 1;
     let chosen = std::env::var("KAFKA_NODE_SIM_FAMILY").ok();
-    let is_chosen = |name: &str| match &chosen {
-        Some(chosen) => name == chosen,
-        None => name != WEEK || seconds.is_some() || percent() > 1,
-    };
+    let is_chosen = |name: &str| chosen.as_ref().map_or(name != WEEK || is_thorough, |chosen| name == chosen);
     let families = Vec::from_iter((0..FAMILIES.len()).filter(|index| is_chosen(FAMILIES[*index].name)));
     assert!(!families.is_empty(), "the families are {:?}", FAMILIES.map(|it| it.name));
 
-    let fresh = seconds.zip(from_environment("KAFKA_NODE_SIM_FIRST"));
-    let mut comparisons = Comparisons::new();
-    match fresh {
-        Some((seconds, first)) => {
-            println!("twins: the seeds begin with {first}");
-            comparisons = compare_for(Duration::from_secs(seconds), &families, first);
-        }
-        None => {
-            for index in families.iter().copied() {
-                (0..FAMILIES[index].seeds).for_each(|seed| compare(&mut comparisons, index, seed, seconds.is_some()));
-            }
-        }
+    if let Some((seconds, first)) = seconds.zip(from_environment("KAFKA_NODE_SIM_FIRST")) {
+        let mut comparisons = compare_for(Duration::from_secs(seconds), &families, first);
+        println!("{}", table::render(&comparisons));
+        // Fewer pairs than the test has can lose by luck. Other seeds need not show each known fault, or the same defeats.
+        comparisons.retain(|(index, _), it| seconds > 0 && it.pairs >= FAMILIES[*index].seeds);
+        let mut new = losing(&comparisons);
+        new.retain(|(family, action, _)| !LOSING.iter().any(|known| (known.0, known.1) == (family, action)));
+        assert!(new.is_empty(), "these lose, and are not known to: {new:#?}");
+        return;
     }
+    let comparisons = compare_usual_seeds(&families, is_thorough);
     println!("{}", table::render(&comparisons));
-
-    let loses = |index: &usize| !comparisons[&(*index, None)].defeats().is_empty();
-    let losing = Vec::from_iter(families.iter().copied().filter(loses).map(|index| FAMILIES[index].name));
-    if fresh.is_some() {
-        // Other seeds need not show each known fault.
-        assert!(losing.iter().all(|name| LOSING.contains(name)), "these lose: {losing:?}; known: {LOSING:?}");
-    } else {
-        assert_eq!(losing, Vec::from_iter(LOSING.into_iter().filter(|name| is_chosen(name))));
-    }
+    let known = LOSING.iter().filter(|(family, action, _)| is_chosen(family) && (is_thorough || *action == "all"));
+    assert_eq!(
+        losing(&comparisons),
+        Vec::from_iter(known.map(|(family, action, defeats)| (*family, *action, (*defeats).to_owned())))
+    );
 }

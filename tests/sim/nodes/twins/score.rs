@@ -3,14 +3,16 @@
 use std::ops::AddAssign;
 
 use crate::clock::{MIN, SEC, Time};
+use crate::nodes::kafka::producers::Tally;
+use crate::nodes::reach::Ending;
 use crate::nodes::world::World;
 
 /// A broker may be missing for this many times as long as the twin's clients were delayed, and for [`RESTART`] more in
 /// each schedule.
 const ABSENCE_FOR_DELAY: u64 = 10;
 const RESTART: Time = 5 * MIN;
-/// Where the twin's clients suffer too, a pair differs by luck: who leads, and where in a write-back the power fails. So
-/// a sum is worse only beyond a quarter more, and beyond this much for each pair.
+/// Where the twin's clients suffer too, a pair differs by luck: who leads, and where in a write-back the power fails. So a
+/// sum is worse only beyond the twin's divided by the root of the number of pairs, and beyond this much for each pair.
 const LUCKY_RECORDS: u64 = 1;
 const LUCKY_TIME: Time = 2 * SEC;
 
@@ -26,13 +28,16 @@ pub struct Score {
     pub wanted: u64,
     pub acknowledged: u64,
     pub without_replica: Time,
+    /// The schedules that ended without a healthy cluster, although they waited for one.
+    pub unhealed: u64,
 }
 
 /// One run of a schedule.
 pub struct Outcome {
     pub score: Score,
-    /// For each producer, the share of what it wanted to write that was acknowledged.
-    pub speeds: Vec<f64>,
+    pub producers: Vec<Tally>,
+    /// A cluster that did not heal has spared it the later faults.
+    pub has_ended_early: bool,
 }
 
 /// The pairs of one family.
@@ -41,7 +46,7 @@ pub struct Comparison {
     pub pairs: u64,
     pub ours: Score,
     pub twin: Score,
-    /// The seeds in which only our clients came to harm, or lost over a tenth of their speed.
+    /// The seeds in which a producer came to harm or lost a tenth of its speed, although the twin served it.
     pub harmed_alone: Vec<u64>,
     /// The pairs in which the twin's clients came to harm.
     harmed_pairs: u64,
@@ -50,30 +55,46 @@ pub struct Comparison {
 }
 
 impl Outcome {
-    pub fn of(world: &World) -> Outcome {
+    pub fn of(world: &World, ending: Ending) -> Outcome {
         let records = |bytes: u64| bytes.div_ceil(world.cluster.record_size);
-        let tallies = || world.clients.producers.iter().map(|it| it.tally);
+        let producers = Vec::from_iter(world.clients.producers.iter().map(|it| it.tally));
+        let sum = |figure: fn(&Tally) -> u64| producers.iter().map(figure).sum::<u64>();
         let score = Score {
-            failed: records(tallies().map(|it| it.failed).sum()),
+            failed: records(sum(|it| it.failed)),
             lost: records(world.lost_bytes()),
-            without_writes: tallies().map(|it| it.without_writes).sum(),
-            delayed: tallies().map(|it| it.delayed).sum(),
-            wanted: tallies().map(|it| it.wanted).sum(),
-            acknowledged: tallies().map(|it| it.acknowledged).sum(),
+            without_writes: sum(|it| it.without_writes),
+            delayed: sum(|it| it.delayed),
+            wanted: sum(|it| it.wanted),
+            acknowledged: sum(|it| it.acknowledged),
             without_replica: world.counts.without_replica,
+            unhealed: u64::from(ending != Ending::Healthy),
         };
-        Outcome { score, speeds: tallies().map(|it| share(it.acknowledged, it.wanted)).collect() }
+        Outcome { score, producers, has_ended_early: world.steps_left > 0 }
     }
 }
 
 impl Score {
     pub fn speed(&self) -> f64 {
-        share(self.acknowledged, self.wanted)
+        if self.wanted == 0 { 1.0 } else { self.acknowledged as f64 / self.wanted as f64 }
     }
 
     fn has_harm(&self) -> bool {
-        self.failed > 0 || self.lost > 0 || self.without_writes > 0
+        self.failed > 0 || self.lost > 0 || self.without_writes > 0 || self.unhealed > 0
     }
+
+    /// The side that heals first ends first. It would have served its producers for the rest of the other one's time.
+    fn for_as_long_as(self, other: Score) -> Score {
+        let rest = if self.unhealed == 0 { other.wanted.saturating_sub(self.wanted) } else { 0 };
+        Score { wanted: self.wanted + rest, acknowledged: self.acknowledged + rest, ..self }
+    }
+}
+
+/// Whether only our producer comes to harm, or keeps less than nine tenths of the speed that it has in the twin.
+fn suffers_alone(ours: &Tally, twin: &Tally) -> bool {
+    let has_harm = |it: &Tally| it.failed > 0 || it.without_writes > 0;
+    let wanted = ours.wanted.max(twin.wanted);
+    let served = |it: &Tally| wanted - (it.wanted - it.acknowledged);
+    !has_harm(twin) && (has_harm(ours) || served(ours) < served(twin) / 10 * 9)
 }
 
 impl AddAssign for Score {
@@ -85,27 +106,39 @@ impl AddAssign for Score {
         self.wanted += other.wanted;
         self.acknowledged += other.acknowledged;
         self.without_replica += other.without_replica;
+        self.unhealed += other.unhealed;
     }
 }
 
 impl Comparison {
     pub fn add(&mut self, seed: u64, ours: &Outcome, twin: &Outcome) {
+        let mut scores = [ours.score.for_as_long_as(twin.score), twin.score.for_as_long_as(ours.score)];
+        let have_same_faults = !ours.has_ended_early && !twin.has_ended_early;
+        if !have_same_faults {
+            scores = scores.map(|it| Score { unhealed: it.unhealed, ..Score::default() });
+        }
+        let [our_score, twin_score] = scores;
         self.pairs += 1;
-        self.ours += ours.score;
-        self.twin += twin.score;
+        self.ours += our_score;
+        self.twin += twin_score;
         if twin.score.has_harm() {
             self.harmed_pairs += 1;
-            self.ours_if_harmed += ours.score;
-            self.twin_if_harmed += twin.score;
-        } else if ours.score.has_harm() || ours.speeds.iter().zip(&twin.speeds).any(|(ours, twin)| *ours < 0.9 * twin) {
+            self.ours_if_harmed += our_score;
+            self.twin_if_harmed += twin_score;
+        }
+        let mut producers = ours.producers.iter().zip(&twin.producers);
+        let has_lone_victim = have_same_faults && producers.any(|(ours, twin)| suffers_alone(ours, twin));
+        if has_lone_victim || (ours.score.has_harm() && !twin.score.has_harm()) {
             self.harmed_alone.push(seed);
         }
     }
 
     /// In what kafka-node is worse than its twin.
     pub fn defeats(&self) -> Vec<&'static str> {
-        let (ours, twin) = (&self.ours_if_harmed, &self.twin_if_harmed);
-        let exceeds = |ours: u64, twin: u64, luck: u64| ours > twin + twin / 4 + luck * self.harmed_pairs;
+        let ours = &self.ours_if_harmed;
+        let twin = &self.twin_if_harmed;
+        let root = self.harmed_pairs.isqrt().max(1);
+        let exceeds = |ours: u64, twin: u64, luck: u64| ours > twin + twin / root + luck * self.harmed_pairs;
         let longest_absence = self.twin.without_replica + ABSENCE_FOR_DELAY * self.twin.delayed + RESTART * self.pairs;
         let all = [
             ("harm to served clients", !self.harmed_alone.is_empty()),
@@ -114,24 +147,27 @@ impl Comparison {
             ("time without writes", exceeds(ours.without_writes, twin.without_writes, LUCKY_TIME)),
             ("throughput", ours.speed() < 0.9 * twin.speed()),
             ("time without a replica", self.ours.without_replica > longest_absence),
+            ("clusters that do not heal", ours.unhealed > twin.unhealed + 2 * twin.unhealed.isqrt() + 1),
         ];
         all.into_iter().filter(|(_, is_worse)| *is_worse).map(|(name, _)| name).collect()
     }
-}
-
-fn share(acknowledged: u64, wanted: u64) -> f64 {
-    if wanted == 0 { 1.0 } else { acknowledged as f64 / wanted as f64 }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const SERVED: Score =
-        Score { failed: 0, lost: 0, without_writes: 0, delayed: 0, wanted: 100, acknowledged: 100, without_replica: 0 };
+    fn served() -> Score {
+        Score { wanted: 100, acknowledged: 100, ..Score::default() }
+    }
+
+    fn outcome(score: Score) -> Outcome {
+        let Score { failed, without_writes, wanted, acknowledged, .. } = score;
+        let producer = Tally { failed, without_writes, wanted, acknowledged, ..Tally::default() };
+        Outcome { score, producers: vec![producer], has_ended_early: false }
+    }
 
     fn defeats(pairs: &[(Score, Score)]) -> Vec<&'static str> {
-        let outcome = |score: Score| Outcome { score, speeds: vec![score.speed()] };
         let mut comparison = Comparison::default();
         pairs.iter().for_each(|(ours, twin)| comparison.add(0, &outcome(*ours), &outcome(*twin)));
         comparison.defeats()
@@ -139,24 +175,37 @@ mod tests {
 
     #[test]
     fn no_victory_elsewhere_excuses_harm_to_clients_whom_the_twin_serves() {
-        let victory = (SERVED, Score { failed: 9000, ..SERVED });
-        assert_eq!(defeats(&[victory, (Score { acknowledged: 91, ..SERVED }, SERVED)]), [""; 0]);
-        for ours in [Score { failed: 1, ..SERVED }, Score { lost: 1, ..SERVED }, Score { acknowledged: 89, ..SERVED }] {
-            assert_eq!(defeats(&[victory, (ours, SERVED)]), ["harm to served clients"]);
+        let victory = (served(), Score { failed: 9000, ..served() });
+        assert_eq!(defeats(&[victory, (Score { acknowledged: 91, ..served() }, served())]), [""; 0]);
+        for ours in
+            [Score { failed: 1, ..served() }, Score { lost: 1, ..served() }, Score { acknowledged: 89, ..served() }]
+        {
+            assert_eq!(defeats(&[victory, (ours, served())]), ["harm to served clients"]);
         }
     }
 
     #[test]
-    fn where_the_twin_suffers_too_only_the_sums_count() {
-        let losing = |ours, twin| (Score { lost: ours, ..SERVED }, Score { lost: twin, ..SERVED });
+    fn nor_does_the_harm_of_another_producer_in_the_twin() {
+        let [mut ours, mut twin] = [served(), Score { failed: 9000, ..served() }].map(outcome);
+        ours.producers.push(Tally { wanted: 100, acknowledged: 50, ..Tally::default() });
+        twin.producers.push(Tally { wanted: 100, acknowledged: 100, ..Tally::default() });
+        let mut comparison = Comparison::default();
+        comparison.add(7, &ours, &twin);
+        assert_eq!(comparison.harmed_alone, [7]);
+    }
+
+    #[test]
+    fn where_the_twin_suffers_too_only_the_sums_count_and_more_pairs_allow_less_luck() {
+        let losing = |ours, twin| (Score { lost: ours, ..served() }, Score { lost: twin, ..served() });
         assert_eq!(defeats(&[losing(500, 100), losing(100, 500)]), [""; 0]);
-        assert_eq!(defeats(&[losing(500, 100), losing(500, 500)]), ["lost records"]);
+        assert_eq!(defeats(&[losing(120, 100); 4]), [""; 0]);
+        assert_eq!(defeats(&[losing(120, 100); 100]), ["lost records"]);
     }
 
     #[test]
     fn a_broker_may_be_missing_for_a_multiple_of_the_delay_that_it_has_caused() {
-        let twin = Score { delayed: 2 * MIN, ..SERVED };
-        let missing = |minutes: u64| defeats(&[(Score { without_replica: minutes * MIN, ..SERVED }, twin)]);
+        let twin = Score { delayed: 2 * MIN, ..served() };
+        let missing = |minutes: u64| defeats(&[(Score { without_replica: minutes * MIN, ..served() }, twin)]);
         assert_eq!((missing(25), missing(26)), (vec![], vec!["time without a replica"]));
     }
 }

@@ -3,8 +3,8 @@
 use crate::clock::{MIN, SEC};
 use crate::nodes::families::FAMILIES;
 
-use super::Comparisons;
 use super::score::{Comparison, Score};
+use super::{Comparisons, name_of};
 
 const HEADS: [&str; 9] = [
     "family",
@@ -27,7 +27,7 @@ pub fn render(comparisons: &Comparisons) -> String {
             |figure: fn(&Score) -> String| format!("{} / {}", figure(&comparison.ours), figure(&comparison.twin));
         rows.push([
             FAMILIES[*family].name.to_owned(),
-            action.map_or("all", |action| action.describe().name).to_owned(),
+            name_of(*action).to_owned(),
             comparison.pairs.to_string(),
             both(|it| it.failed.to_string()),
             both(|it| it.lost.to_string()),
