@@ -21,6 +21,8 @@ pub const OWN_CLIENT: &str = "kafka-node";
 pub const MARKER: &str = "kafka-node-brake";
 /// The brake's values are a power of two, plus this.
 const SIGN: u64 = 7;
+/// So many users or client ids are saved and lowered at a time. A busy ZooKeeper needs two seconds for that.
+const BATCH: usize = 16;
 
 /// The `producer_byte_rate` of each entity that has one.
 pub type Quotas = BTreeMap<Entity, f64>;
@@ -117,6 +119,11 @@ impl Entity {
         Some((number.parse().ok()?, entity))
     }
 
+    /// The quotas of one user share an exemption, so they change together.
+    fn group(&self) -> Entity {
+        if self.user.is_some() { Entity { user: self.user.clone(), client: None } } else { self.clone() }
+    }
+
     fn is_of_producers(&self) -> bool {
         !matches!(self.client_id(), Some(OWN_CLIENT | MARKER)) && self.saves().is_none()
     }
@@ -168,13 +175,13 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
     let saved = saved(quotas);
     let number = last_braking(quotas).saturating_add(1).max(clock);
 
-    let mut before = Changes::new();
-    let mut exempt = Changes::new();
-    let mut lowered = Changes::new();
+    let mut groups: BTreeMap<Entity, Group> = BTreeMap::new();
     let mut entities: BTreeMap<&Entity, f64> = quotas.iter().map(|(entity, value)| (entity, *value)).collect();
     let any_client = Entity::ANY_CLIENT;
     entities.entry(&any_client).or_insert(ABSENT);
     for (entity, value) in entities.into_iter().filter(|(entity, _)| entity.is_of_producers()) {
+        let Group { highest, before, exempt, lowered } = groups.entry(entity.group()).or_default();
+        *highest = highest.max(value);
         let is_lowered = Rate::of_value(value).is_some();
         // Kafka takes only whole numbers, but an old tool may have stored another one.
         let can_return = value >= 1.0 && value.fract() == 0.0;
@@ -183,7 +190,7 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
             Some((name, former)) if is_lowered || (!is_beginning && *former == value) => ((*name).clone(), *former),
             // Its saved value was deleted, or this read has missed it.
             None if is_lowered => {
-                lowered.insert(entity.clone(), Some(rate.value()));
+                lowered.extend((value != rate.value()).then(|| (entity.clone(), Some(rate.value()))));
                 continue;
             }
             Some(_) | None if value == ABSENT || (is_beginning && can_return) => (new_name(), value),
@@ -206,7 +213,37 @@ fn lower(quotas: &Quotas, rate: Rate, clock: u64) -> Vec<Changes> {
     }
     let mark = |rate: Rate| Changes::from([(marker.clone(), Some(rate.value()))]);
     let first = if marked.is_none() { mark(Rate::UNLIMITED) } else { Changes::new() };
-    vec![first, before, exempt, lowered, mark(rate)]
+    [first].into_iter().chain(in_batches(groups)).chain([mark(rate)]).collect()
+}
+
+/// The changes for the quotas of one user, or of one client id, in the order of the fields.
+#[derive(Default)]
+struct Group {
+    /// Of its present values.
+    highest: f64,
+    before: Changes,
+    exempt: Changes,
+    lowered: Changes,
+}
+
+/// The default quotas come first, because they hold most clients. The highest follow, so that an interrupted change
+/// continues where it has stopped.
+fn in_batches(mut groups: BTreeMap<Entity, Group>) -> Vec<Changes> {
+    let defaults = [Entity::ANY_CLIENT, Entity { user: Some(Name::Default), client: None }];
+    let defaults = Vec::from_iter(defaults.iter().filter_map(|entity| groups.remove(entity)));
+    let is_due = |it: &Group| !(it.before.is_empty() && it.exempt.is_empty() && it.lowered.is_empty());
+    let mut named = Vec::from_iter(groups.into_values().filter(is_due));
+    named.sort_by(|one, other| other.highest.total_cmp(&one.highest));
+    let steps = |batch: &[Group]| {
+        let join = |part: fn(&Group) -> &Changes| batch.iter().flat_map(|it| part(it).clone()).collect::<Changes>();
+        [join(|it| &it.before), join(|it| &it.exempt), join(|it| &it.lowered)]
+    };
+    [&defaults[..]].into_iter().chain(named.chunks(BATCH)).flat_map(steps).collect()
+}
+
+/// Whether the values that the steps up to this one have saved are all in use. A pause after it wastes no write.
+pub fn ends_batch(step: &Changes) -> bool {
+    step.iter().any(|(entity, value)| entity.is_of_producers() && value.and_then(Rate::of_value).is_some())
 }
 
 /// The saved value of a quota that did not exist.
