@@ -11,9 +11,9 @@ use kafka_node_core::space::watch::{Change, Findings, Site};
 
 use crate::config::Config;
 use crate::machine::clock::Clock;
-use crate::model::Moment;
+use crate::model::{Moment, size};
 use crate::space::reserve::{self, Room};
-use crate::space::sample;
+use crate::space::{preallocated, sample};
 
 use super::child::Child;
 use super::jobs::Results;
@@ -46,6 +46,8 @@ impl Site for Machine<'_> {
             let room = Room { size: sample.size, free: sample.free, free_inodes: None };
             let may_create = self.round.may_create_reserve(&sample.paths);
             sample.reserve = reserve::maintain(self.config, self.round.reserve, &directories, room, may_create);
+            sample.whole_reserve = self.round.whole_reserve(sample.size);
+            sample.preallocated = preallocated::on(sample);
             sample.is_overruled = self.round.overrules(|| reserve::changed_at(&directories));
         }
         samples
@@ -59,6 +61,19 @@ impl Site for Machine<'_> {
         let result = self.flush_for_child().change_brake(change);
         tracing::debug!(?change, ?result, "changed the brake");
         result
+    }
+
+    fn shrink_reserve(&mut self, paths: &[String], bytes: u64) -> Result<(), String> {
+        let result = reserve::shrink(&Vec::from_iter(paths.iter().map(PathBuf::from)), bytes);
+        let disk = paths.join(", ");
+        match &result {
+            Ok(()) => tracing::warn!(
+                "cut the reserve on the disk of {disk} to {}, because that disk is about to be full",
+                size(bytes)
+            ),
+            Err(error) => tracing::warn!("failed to cut the reserve on the disk of {disk}: {error}"),
+        }
+        result.map_err(|error| error.to_string())
     }
 
     fn end_throttle(&mut self) -> Result<(), String> {

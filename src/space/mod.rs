@@ -2,6 +2,7 @@
 
 pub(crate) mod brake;
 pub(crate) mod catch_up;
+pub(crate) mod preallocated;
 pub(crate) mod quota_store;
 pub(crate) mod rescue;
 pub(crate) mod reserve;

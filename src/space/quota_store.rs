@@ -50,22 +50,31 @@ pub(crate) async fn read(config: &Config, via: Via, deadline: Deadline) -> Resul
     Ok(found.into_iter().map(|(entity, value)| (from_kafka(entity), value)).collect())
 }
 
-/// Carries out the steps in their order, and stops at the first error.
-pub(crate) async fn write(config: &Config, via: Via, steps: &[Changes], deadline: Deadline) -> Result<(), String> {
+/// Carries out the steps in their order. It stops at the first error, or after a step for which `may_stop` says so.
+pub(crate) async fn write(
+    config: &Config,
+    via: Via,
+    steps: &[Changes],
+    deadline: Deadline,
+    mut may_stop: impl FnMut(&Changes) -> bool,
+) -> Result<(), String> {
     if steps.is_empty() {
         return Ok(());
     }
     let mut server = server(config, via, deadline).await?;
     for step in steps {
         let changes = Vec::from_iter(step.iter().map(|(entity, value)| (to_kafka(entity), *value)));
-        let Some(server) = &mut server else {
+        if let Some(server) = &mut server {
+            let altered = server.alter_quotas(KEY, &changes, deadline).await;
+            altered.map_err(|error| explain(&error, server, "AlterConfigs"))?;
+            if step.values().any(Option::is_none) {
+                complete_dual_write(config, &changes, deadline).await?;
+            }
+        } else {
             write_znodes(config, &changes, deadline).await?;
-            continue;
-        };
-        let altered = server.alter_quotas(KEY, &changes, deadline).await;
-        altered.map_err(|error| explain(&error, server, "AlterConfigs"))?;
-        if step.values().any(Option::is_none) {
-            complete_dual_write(config, &changes, deadline).await?;
+        }
+        if may_stop(step) {
+            return Ok(());
         }
     }
     // Each braking saves values under new names, so their empty znodes would add up.

@@ -147,7 +147,7 @@ pub(crate) async fn set_brake(config: &Config) -> Result<(), String> {
     let is_due = Brake::of(&quotas) == before;
     if is_due {
         let steps = steps(&quotas, Brake::On(rate), unix_seconds());
-        quota_store::write(config, Via::Quorum, &steps, deadline).await?;
+        quota_store::write(config, Via::Quorum, &steps, deadline, |_| false).await?;
     }
     if is_due && rate <= Rate::CRAWL {
         return catch_up::begin(config, deadline).await;

@@ -74,18 +74,35 @@ pub(super) fn release(directories: &[PathBuf]) -> io::Result<()> {
     }
     directories.iter().for_each(|it| remove_extras(it));
     for directory in places {
-        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(false).mode(0o640).custom_flags(flags.bits());
-        let file = options.open(directory.join(FILE))?;
-        if file.metadata()?.nlink() > 1 {
-            return Err(io::Error::other(format!("{FILE} is a hard link")));
-        }
+        let file = open(directory)?;
         file.set_len(0)?;
         file.sync_all()?;
         File::open(directory)?.sync_all()?;
     }
     Ok(())
+}
+
+/// Gives all but `bytes` of the reserve back to Kafka. Blocks.
+pub(crate) fn shrink(directories: &[PathBuf], bytes: u64) -> io::Result<()> {
+    // An empty file would mark a release.
+    let places = Vec::from_iter(directories.iter().filter(|it| file_in(it).is_some_and(|file| file.len() > 0)));
+    for directory in &places {
+        let file = open(directory)?;
+        file.set_len(file.metadata()?.len().min((bytes / places.len() as u64).max(1)))?;
+    }
+    Ok(())
+}
+
+/// Refuses a link, because the caller cuts the file.
+fn open(directory: &Path) -> io::Result<File> {
+    let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(false).mode(0o640).custom_flags(flags.bits());
+    let file = options.open(directory.join(FILE))?;
+    if file.metadata()?.nlink() > 1 {
+        return Err(io::Error::other(format!("{FILE} is a hard link")));
+    }
+    Ok(file)
 }
 
 pub(crate) fn find(directories: &[PathBuf]) -> Found {
@@ -204,6 +221,15 @@ mod tests {
         }
         assert_eq!(sample(setting, &paths, 3), Reserve::Kept(MIB));
         assert_eq!((sample(ReserveSize::Off, &paths, 0), files()), (Reserve::Missing, 1));
+    }
+
+    #[test]
+    fn a_reserve_that_has_shrunk_grows_again_with_ample_room() {
+        let (_dir, paths) = used_directory();
+        let setting = ReserveSize::Bytes(4 * MIB);
+        assert_eq!(sample(setting, &paths, 90), Reserve::Kept(4 * MIB));
+        shrink(&paths, MIB).expect("shrunk");
+        assert_eq!([10, 90].map(|free| sample(setting, &paths, free)), [MIB, 4 * MIB].map(Reserve::Kept));
     }
 
     #[test]

@@ -251,8 +251,8 @@ impl Automatic {
             Automatic::Reserve => Description {
                 name: "reserve",
                 trigger: "a data disk has ample room",
-                effect: "allocates a file that kafka-node disks rescue can release",
-                worst_case: "the disk is full earlier, by the size of that file",
+                effect: "allocates a file that kafka-node disks rescue can release; cuts it down before the disk is full",
+                worst_case: "the disk is full earlier, by what is left of that file; by all of it while the brake is off",
                 budget: Budget::Own("one file on each disk"),
                 switch: Switch::Key("[disks] reserve"),
             },

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::config::{Config, ReserveSize};
-use crate::model::{Automatic, BrakeFacts, DiskUse, Moment, NodeFacts, Role, ServiceState};
+use crate::model::{Automatic, BrakeFacts, DiskUse, Moment, NodeFacts, Reserve, Role, ServiceState};
 use crate::space::look::Place;
+use crate::space::reserve;
 use crate::space::watch::{Circumstances, Findings, Watch};
 
 use super::messages::{Job, JobKind};
@@ -40,7 +41,12 @@ impl SpaceRound {
     /// The watch before its first round.
     pub fn new_watch(config: &Config) -> Watch {
         let voters = config.nodes_with(config.quorum()).map(|node| node.broker).collect();
-        Watch::new(Place { broker: config.this_node().broker, voters })
+        let brokers = config.nodes_with(Role::Kafka).map(|node| node.broker).collect();
+        Watch::new(Place { broker: config.this_node().broker, brokers, voters })
+    }
+
+    pub fn whole_reserve(&self, disk_size: u64) -> u64 {
+        reserve::bytes(self.reserve, disk_size)
     }
 
     /// Whether the disk with these directories may get a reserve now.
@@ -84,7 +90,11 @@ impl Node {
             are_writes_refused: partitions.is_some_and(|it| it.offline > 0 || it.under_min_isr > Some(0)),
         };
         let are_all_ready = services.iter().all(|it| it.state == ServiceState::Ready);
-        let is_too_late = |disk: &&DiskUse| disk.seconds_left.is_some_and(|left| left < TOO_LATE_FOR_RESERVE);
+        let is_too_late = |disk: &&DiskUse| {
+            // A reserve that has shrunk would only shrink again.
+            let has_no_room_to_grow = self.space.findings.brake.is_tight && matches!(disk.reserve, Reserve::Kept(_));
+            has_no_room_to_grow || disk.seconds_left.is_some_and(|left| left < TOO_LATE_FOR_RESERVE)
+        };
         self.run(Job::WatchSpace(SpaceRound {
             circumstances,
             reserve: if self.supervisor.acts(Automatic::Reserve) { self.space.reserve } else { ReserveSize::Off },

@@ -1,5 +1,6 @@
 //! What a supervisor knows of one of its file systems, and how many bytes a second that bears.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::model::{DiskUse, GIB, MIB, Moment, Reserve};
@@ -7,18 +8,15 @@ use crate::model::{DiskUse, GIB, MIB, Moment, Reserve};
 use super::growth::{Cause, Growth};
 use super::trend::Trend;
 
-/// The room above the margin must last this many seconds. Halving a quota ten times takes that long.
-pub(super) const APPROACH: f64 = 40.0;
-/// Unless the disk is nearly full, the brake waits until this many seconds are left.
-const LAST_MINUTE: f64 = 60.0;
-/// Within the margin, the brake waits until this many seconds are left: Kafka checks its retention twice meanwhile.
+/// The room that the brake leaves to the producers must last this many seconds. Halving a quota ten times takes that long.
+const APPROACH: f64 = 40.0;
+/// The brake keeps half as much again for what leaks through a quota, and at least a 400th of the disk, within these limits.
+/// A few producers leak the lower one in half an hour.
+const LAST_ROOM: RangeInclusive<u64> = 128 * MIB..=256 * MIB;
+/// But never more than the producers write in this many seconds: Kafka checks its retention twice meanwhile.
 const LAST_CALL: f64 = 900.0;
-/// It does not wait that long if a forecast shows that the retention does not keep up.
-const SINKING: Duration = Duration::from_secs(2 * 3600);
-/// Under the brake the margin should last this many seconds, so that an operator has time.
-const HOLD: f64 = 6.0 * 3600.0;
-/// Not even a known saw-tooth may come closer to the end, in seconds.
-const REACTION: f64 = 15.0;
+/// Under the brake that room should last this many seconds, so that an operator has time.
+pub(super) const HOLD: f64 = 6.0 * 3600.0;
 /// A disk counts as tight at a rate this many times lower than the dangerous one. Replicas do not fill exactly alike.
 const FORESIGHT: f64 = 3.0;
 
@@ -30,10 +28,14 @@ pub struct Sample {
     /// Without the blocks that only root may use, as in the percentage of `df`.
     pub size: u64,
     pub free: u64,
+    /// What XFS has allocated ahead of the segments. It is not in `free`, but Kafka can write there.
+    pub preallocated: u64,
     /// 0 if the file system has no such limit.
     pub inodes: u64,
     pub free_inodes: u64,
     pub reserve: Reserve,
+    /// The size of a reserve that has not shrunk.
+    pub whole_reserve: u64,
     /// The watchdog was switched off after the release of the reserve.
     pub is_overruled: bool,
     /// The quorum member writes to it.
@@ -46,11 +48,27 @@ pub(super) struct Disk {
     pub bytes: Trend,
     pub inodes: Trend,
     pub growth: Growth,
+    /// XFS derives its number of inodes from the free space, so the forecast counts the used ones against the highest.
+    most_inodes: u64,
+    /// For how many samples in a row it was about to be full. One large file makes one.
+    endangered_for: u8,
     /// How fast it filled when the brake came on; `None` without a brake.
     unbraked_rate: Option<f64>,
 }
 
 impl Sample {
+    /// What Kafka can still write.
+    pub(super) fn room(&self) -> u64 {
+        self.free.saturating_add(self.preallocated)
+    }
+
+    pub(super) fn kept_reserve(&self) -> u64 {
+        match self.reserve {
+            Reserve::Kept(bytes) => bytes,
+            Reserve::Released(_) | Reserve::Missing => 0,
+        }
+    }
+
     /// Without a forecast.
     pub fn usage(&self) -> DiskUse {
         let Sample { paths, size, free, inodes, free_inodes, reserve, .. } = self.clone();
@@ -67,14 +85,19 @@ impl Disk {
             bytes: Trend::new(MIB / 2),
             inodes: Trend::new(3),
             growth: Growth::default(),
+            most_inodes: 0,
+            endangered_for: 0,
             unbraked_rate: None,
         }
     }
 
     pub(super) fn add(&mut self, now: Moment, sample: Sample, is_braked: bool) {
-        self.bytes.add(now, sample.free);
-        self.inodes.add(now, sample.free_inodes);
+        self.bytes.add(now, sample.room());
+        self.most_inodes = self.most_inodes.max(sample.inodes);
+        self.inodes.add(now, self.most_inodes - sample.inodes.saturating_sub(sample.free_inodes));
         self.sample = sample;
+        let is_endangered = self.is_endangered_by(self.bytes.lasting_rate());
+        self.endangered_for = if is_endangered { self.endangered_for.saturating_add(1) } else { 0 };
         self.unbraked_rate = is_braked.then(|| self.unbraked_rate.unwrap_or(self.bytes.rate()));
     }
 
@@ -83,7 +106,7 @@ impl Disk {
     }
 
     pub(super) fn is_nearly_full(&self) -> bool {
-        self.sample.free < (self.sample.size / 20).min(100 * GIB).max(self.sample.size / 50)
+        self.sample.room() < (self.sample.size / 20).min(100 * GIB).max(self.sample.size / 50)
     }
 
     pub(super) fn has_few_inodes(&self) -> bool {
@@ -94,54 +117,57 @@ impl Disk {
         matches!(self.sample.reserve, Reserve::Released(_))
     }
 
+    /// Whether it was rescued, and has little more room than its released reserve.
+    pub(super) fn awaits_room(&self) -> bool {
+        matches!(self.sample.reserve, Reserve::Released(bytes) if self.sample.free / 2 < bytes)
+    }
+
     /// Whether a released reserve is all its room, and enough of that is left for a start.
     pub(super) fn lives_on_reserve(&self) -> bool {
         let Reserve::Released(bytes) = self.sample.reserve else { return false };
-        self.is_in_margin() && self.sample.free >= bytes / 4 && !self.sample.is_overruled
+        self.awaits_room() && self.sample.free >= bytes.min(*LAST_ROOM.start()) / 4 && !self.sample.is_overruled
     }
 
-    /// The bytes that the brake keeps free, because quotas leak. `rate` is that of the producers without a brake.
-    fn margin(&self, rate: f64) -> f64 {
-        let size = self.sample.size;
-        let fixed = match self.sample.reserve {
-            Reserve::Released(bytes) => bytes.saturating_mul(2),
-            Reserve::Kept(_) | Reserve::Missing => 0,
-        };
-        let fixed = fixed.max((size / 50).clamp(self.last_room(), 10 * GIB));
-        (rate * APPROACH / 2.0).min(self.widest_margin()).max(fixed as f64)
+    pub(super) fn room(&self) -> f64 {
+        self.sample.room() as f64
     }
 
-    fn widest_margin(&self) -> f64 {
-        self.sample.size as f64 * 0.15
+    fn last_room(&self) -> f64 {
+        (self.sample.size / 400).clamp(*LAST_ROOM.start(), *LAST_ROOM.end()).min(self.sample.size / 20) as f64
     }
 
-    /// Less would not cover what leaks through the lowest quota.
-    pub(super) fn last_room(&self) -> u64 {
-        (self.sample.size / 20).min(512 * MIB)
+    pub(super) fn is_in_last_room(&self) -> bool {
+        self.room() < self.last_room()
     }
 
-    pub(super) fn is_in_margin(&self) -> bool {
-        (self.sample.free as f64) < self.margin(0.0)
+    /// The bytes that the brake keeps free, if the producers write `rate` without it.
+    pub(super) fn keep(&self, rate: f64) -> f64 {
+        (rate * APPROACH / 2.0).max(self.last_room().min(rate * LAST_CALL))
     }
 
-    /// The bytes a second that the brake admits, if the producers would write `rate` without it.
-    pub(super) fn bearable(&self, rate: f64) -> f64 {
-        let free = self.sample.free as f64;
-        if self.bytes.is_usual() && self.sample.free > self.last_room() / 2 {
-            return free / REACTION;
+    /// The same for a supervisor that finds the brake on.
+    pub(super) fn keep_for_unknown_producers(&self) -> f64 {
+        match self.sample.reserve {
+            Reserve::Released(bytes) => bytes as f64 * 2.0,
+            Reserve::Kept(_) | Reserve::Missing => {
+                (self.room() / 2.0).min(self.sample.size as f64 * 0.15).min(GIB as f64).max(self.last_room())
+            }
         }
-        if self.bytes.keeps_up() && !self.is_in_margin() {
-            return free / (REACTION * 1.5);
-        }
-        ((free - self.margin(rate)) / APPROACH).max(free / HOLD)
+    }
+
+    /// The bytes a second that the producers may write, if they must leave `keep`.
+    pub(super) fn bears(&self, keep: f64) -> f64 {
+        ((self.room() - keep) / APPROACH).max(self.room() / HOLD)
+    }
+
+    /// The room at which the brake must begin for producers that write `rate`.
+    pub(super) fn last_chance(&self, rate: f64) -> f64 {
+        self.keep(rate) + rate * APPROACH
     }
 
     /// Whether the disk is about to be full at `rate`.
     pub(super) fn is_endangered_by(&self, rate: f64) -> bool {
-        let is_last_call = self.sample.free < self.last_room() || rate * LAST_CALL > self.sample.free as f64;
-        let keeps_sinking = self.bytes.time_left().is_some_and(|left| left < SINKING);
-        let is_close = self.is_in_margin() || self.is_nearly_full() || rate * LAST_MINUTE > self.sample.free as f64;
-        rate > self.bearable(rate) && is_close && (is_last_call || keeps_sinking)
+        self.room() < self.last_chance(rate)
     }
 
     /// Whether it fills so fast that a decision may be needed soon.
@@ -152,12 +178,27 @@ impl Disk {
     /// Whether the cluster must not count on it. A disk that only the brake keeps from filling stays tight.
     pub(super) fn is_tight(&self) -> bool {
         let is_held = self.unbraked_rate.is_some_and(|rate| self.is_endangered_by(rate * FORESIGHT));
-        self.is_urgent() || self.is_in_margin() || self.has_few_inodes() || is_held
+        self.is_urgent() || self.is_in_last_room() || self.awaits_room() || self.has_few_inodes() || is_held
     }
 
     /// Whether the brake may be what keeps it from filling. A supervisor that has restarted cannot know.
     pub(super) fn may_be_held(&self) -> bool {
-        self.is_tight() || (self.sample.free as f64) < self.widest_margin()
+        self.is_tight() || self.room() < self.sample.size as f64 * 0.15
+    }
+
+    /// The size to which the reserve shrinks before it would end the broker or cause a brake. That much lies within the room
+    /// that the brake keeps anyway.
+    pub(super) fn smaller_reserve(&self) -> Option<u64> {
+        let rest = (self.last_room() / 2.0) as u64;
+        (self.sample.kept_reserve() > rest / 8 * 9 && self.endangered_for >= 2).then_some(rest)
+    }
+
+    /// The rates and forecasts continue as if that room had always been free.
+    pub(super) fn note_smaller_reserve(&mut self, bytes: u64) {
+        let freed = self.sample.kept_reserve().saturating_sub(bytes);
+        self.sample.reserve = Reserve::Kept(bytes);
+        self.sample.free += freed;
+        self.bytes.raise(freed);
     }
 
     /// What the producers add in a second, less what retention deletes.
@@ -166,7 +207,7 @@ impl Disk {
     }
 
     pub(super) fn lasts_at(&self, rate: f64) -> Duration {
-        Duration::try_from_secs_f64(self.sample.free as f64 / rate).unwrap_or(Duration::MAX)
+        Duration::try_from_secs_f64(self.room() / rate).unwrap_or(Duration::MAX)
     }
 
     pub(super) fn usage(&self) -> DiskUse {

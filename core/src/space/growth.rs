@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::cluster::store::topic_settings::{PRESENCE_TOPIC, TOPIC};
-use crate::model::{BrokerId, Moment, PartitionId};
+use crate::model::{Moment, PartitionId};
 
 use super::look::Replica;
 
@@ -50,8 +50,8 @@ pub(super) enum Cause {
 }
 
 impl Growth {
-    pub(super) fn add(&mut self, now: Moment, free: u64, broker: BrokerId, replicas: &[&Replica]) {
-        let size = |it: &&Replica| (it.partition.clone(), (it.bytes, it.in_sync.contains(&broker)));
+    pub(super) fn add(&mut self, now: Moment, free: u64, replicas: &[&Replica]) {
+        let size = |it: &&Replica| (it.partition.clone(), (it.bytes, it.is_in_sync));
         let sizes = Sizes { at: now, free, replicas: replicas.iter().map(size).collect() };
         if let Some(last) = &self.last {
             self.steps.push_back(Step::between(last, &sizes));

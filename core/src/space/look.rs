@@ -2,6 +2,7 @@
 //! disk.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -35,15 +36,28 @@ pub struct Replica {
     pub partition: PartitionId,
     pub directory: String,
     pub bytes: u64,
+    /// The partition's replicas that are in sync, and whether this is one of them.
     pub in_sync: Vec<BrokerId>,
+    pub is_in_sync: bool,
     /// With fewer in-sync replicas the partition refuses writes.
     pub needed: usize,
+    pub limit: Option<Limit>,
+}
+
+/// How `retention.bytes` ends the growth of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Limit {
+    /// The size at which its oldest segment may go: `retention.bytes` and `segment.bytes`.
+    pub bytes: u64,
+    /// The longest time from then until its file is deleted.
+    pub delay: Duration,
 }
 
 /// This node's place in the cluster.
 #[derive(Clone, Debug)]
 pub struct Place {
     pub broker: BrokerId,
+    pub brokers: Vec<BrokerId>,
     /// The nodes with a quorum member.
     pub voters: Vec<BrokerId>,
 }
@@ -82,30 +96,61 @@ impl Look {
     }
 
     pub(super) fn need(&self, place: &Place, disk: &Sample, replicas: &[&Replica]) -> Need {
-        match [false, true].map(|counts_silent| self.needed_by(place, disk, replicas, counts_silent)) {
-            [None, _] => Need::Spare,
-            [Some(_), None] => Need::Unknown,
-            [Some(_), Some(_)] => Need::Needed,
+        let is_needed = |counts_silent| {
+            let outlook = self.outlook(place, counts_silent);
+            outlook.loses_quorum(disk) || replicas.iter().any(|it| outlook.justifies_brake(it))
+        };
+        match [false, true].map(is_needed) {
+            [false, _] => Need::Spare,
+            [true, false] => Need::Unknown,
+            [true, true] => Need::Needed,
         }
     }
 
-    /// The largest partition that would refuse writes, or else the quorum if that would be lost.
-    pub(super) fn needed_by(
-        &self,
-        place: &Place,
-        disk: &Sample,
-        replicas: &[&Replica],
-        counts_silent: bool,
-    ) -> Option<String> {
-        let peer = |broker| self.peers.as_ref().and_then(|peers| peers.get(&broker));
-        let lasts = |broker: BrokerId| broker != place.broker && peer(broker).map_or(counts_silent, |it| !it.is_tight);
-        let lasting = |brokers: &[BrokerId]| brokers.iter().filter(|broker| lasts(**broker)).count();
-        // A forgotten topic without records is no reason to slow all producers.
-        let served = replicas.iter().filter(|it| it.bytes > 0 && it.in_sync.contains(&place.broker));
-        match served.filter(|it| lasting(&it.in_sync) < it.needed).max_by_key(|it| it.bytes) {
+    /// With `counts_silent`, a node that tells nothing is taken to last.
+    pub(super) fn outlook<'a>(&'a self, place: &'a Place, counts_silent: bool) -> Outlook<'a> {
+        Outlook { look: self, place, counts_silent }
+    }
+}
+
+/// The cluster after the tight disks have filled up, this node's among them.
+pub(super) struct Outlook<'a> {
+    look: &'a Look,
+    place: &'a Place,
+    counts_silent: bool,
+}
+
+impl Outlook<'_> {
+    fn lasts(&self, broker: BrokerId) -> bool {
+        let peer = self.look.peers.as_ref().and_then(|peers| peers.get(&broker));
+        broker != self.place.broker && peer.map_or(self.counts_silent, |it| !it.is_tight)
+    }
+
+    fn lasting(&self, brokers: &[BrokerId]) -> usize {
+        brokers.iter().filter(|broker| self.lasts(**broker)).count()
+    }
+
+    pub(super) fn loses_quorum(&self, disk: &Sample) -> bool {
+        disk.has_vote && self.lasting(&self.place.voters) * 2 <= self.place.voters.len()
+    }
+
+    /// Whether the partition has records, and refuses writes.
+    fn stops(&self, replica: &Replica) -> bool {
+        replica.bytes > 0 && replica.is_in_sync && self.lasting(&replica.in_sync) < replica.needed
+    }
+
+    /// The brake reaches the clients of all brokers. So it is not for a partition of which most brokers know nothing, unless
+    /// those fill up too.
+    pub(super) fn justifies_brake(&self, replica: &Replica) -> bool {
+        let is_concerned = |broker: &&BrokerId| replica.in_sync.contains(broker) || !self.lasts(**broker);
+        self.stops(replica) && self.place.brokers.iter().filter(is_concerned).count() * 2 > self.place.brokers.len()
+    }
+
+    /// The largest partition that refuses writes, or else the quorum if that is lost.
+    pub(super) fn victim(&self, disk: &Sample, replicas: &[&Replica]) -> Option<String> {
+        match replicas.iter().filter(|it| self.stops(it)).max_by_key(|it| it.bytes) {
             Some(Replica { partition: (topic, index), .. }) => Some(format!("the partition {topic}-{index}")),
-            None if disk.has_vote && lasting(&place.voters) * 2 <= place.voters.len() => Some("the quorum".to_owned()),
-            None => None,
+            None => self.loses_quorum(disk).then(|| "the quorum".to_owned()),
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod quotas;
 pub mod reminders;
 pub mod rescue;
 pub mod reserve;
+mod traffic;
 mod trend;
 mod warnings;
 pub mod watch;

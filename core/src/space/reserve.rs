@@ -1,4 +1,4 @@
-//! How large the reserve of a disk is, and when it is made. Only an operator releases it (`rescue`).
+//! How large the reserve of a disk is, and when it is made. The `watch` may cut it down, but only an operator releases it (`rescue`).
 
 use crate::config::ReserveSize;
 use crate::model::{GIB, MIB};

@@ -16,8 +16,6 @@ const REACH: u32 = 30;
 pub(super) const WINDOW: Duration = Duration::from_secs(11);
 /// More than a week, after which Kafka by default rolls the segments of all quiet partitions.
 const TROUGHS_LAST: Duration = Duration::from_secs(15 * 86_400);
-/// Two checks of Kafka's retention.
-const TEETH_COUNT: Duration = Duration::from_secs(600);
 const MOST_TROUGHS: usize = 100;
 /// A fall that is this many times as fast as those before the troughs is something new.
 const STEEPER: f64 = 3.0;
@@ -103,17 +101,10 @@ impl Trend {
         self.is_rising
     }
 
-    /// Whether the disk is within a saw-tooth that does not sink.
-    pub(super) fn is_usual(&self) -> bool {
-        self.time_left.is_none() && self.recent.back().is_some_and(|(now, free)| self.has_recovered(*free, *now))
-    }
-
-    /// Whether the last teeth were small, and at about the present level. That is known sooner than a saw-tooth.
-    pub(super) fn keeps_up(&self) -> bool {
-        let Some((now, free)) = self.recent.back() else { return false };
-        let mut latest = self.troughs.iter().rev().take(3).filter(|it| now.since(it.at) < TEETH_COUNT).peekable();
-        let depth = latest.clone().map(|it| it.rise).max().unwrap_or(0);
-        latest.peek().is_some() && latest.all(|it| it.rise <= it.free && *free >= it.free.saturating_sub(3 * depth))
+    /// Adds `amount` to the values of the present fall.
+    pub(super) fn raise(&mut self, amount: u64) {
+        let lows = self.scales.iter_mut().flat_map(|scale| scale.lows.iter_mut().chain(&mut scale.open));
+        self.recent.iter_mut().chain(lows).for_each(|(_, free)| *free = free.saturating_add(amount));
     }
 
     fn forecast(&self, scale: &Scale, now: Moment, free: u64) -> Option<Duration> {

@@ -13,19 +13,26 @@ const OTHER_FILES: &str = "find them with du -x, and move or delete them, but no
                            or the quorum; kafka-node disks shows Kafka's share";
 const RESCUE: &str = "if Kafka does not start, run kafka-node disks rescue on each node whose disk is full";
 
-/// `braked_for` is what needs the disk, if the producers would fill it without the brake.
-pub(super) fn of_disk(disk: &Disk, braked_for: Option<&str>, is_broker_ready: bool) -> Vec<Shortage> {
+/// `needed_by` is what would stop without the disk. `has_demand`: the producers would fill it without the brake.
+pub(super) fn of_disk(disk: &Disk, needed_by: Option<&str>, has_demand: bool, is_broker_ready: bool) -> Vec<Shortage> {
     let name = format!("the disk of {}", disk.name());
     let mut all = Vec::new();
     let left = disk.bytes.time_left();
-    if disk.is_nearly_full() || left.is_some() || (braked_for.is_some() && disk.may_be_held()) {
+    if disk.is_nearly_full() || left.is_some() || (has_demand && needed_by.is_some() && disk.may_be_held()) {
         let code = if disk.is_nearly_full() { Shortage::DISK_FULL } else { Shortage::DISK_FILLS };
         let end = left.filter(|left| left.as_secs() > 0).map(|left| format!(", and is full in about {}", about(left)));
         let (cause, remedy) = cause(disk);
-        let room = format!("{} of {} free", size(disk.sample.free), size(disk.sample.size));
+        let room = format!("{} of {} free", size(disk.sample.room()), size(disk.sample.size));
         let is_down = disk.is_nearly_full() && !is_broker_ready && !disk.lives_on_reserve();
-        let need = braked_for.map(|what| format!("; {what} needs this disk")).unwrap_or_default();
-        let text = format!("{name} has {room}{}{cause}{need}", end.unwrap_or_default());
+        let need = match needed_by {
+            Some(what) if has_demand || disk.is_urgent() => format!("; {what} needs this disk"),
+            Some(_) | None => String::new(),
+        };
+        let reserve = match disk.sample.kept_reserve() {
+            bytes if bytes == 0 || bytes > disk.sample.whole_reserve / 8 * 7 => String::new(),
+            bytes => format!("; its reserve for kafka-node disks rescue has only {} left", size(bytes)),
+        };
+        let text = format!("{name} has {room}{}{cause}{need}{reserve}", end.unwrap_or_default());
         all.push(Shortage::new(code, text, if is_down { RESCUE } else { remedy }));
     }
     if disk.has_few_inodes() || disk.inodes.time_left().is_some() {
@@ -90,7 +97,7 @@ fn cause(disk: &Disk) -> (String, &'static str) {
     let list = |topics: Vec<(String, u64)>, unit: fn(u64) -> String| {
         Vec::from_iter(topics.into_iter().map(|(topic, bytes)| format!("{topic} ({})", unit(bytes)))).join(", ")
     };
-    let used = disk.sample.size.saturating_sub(disk.sample.free);
+    let used = disk.sample.size.saturating_sub(disk.sample.room());
     match (disk.growth.cause(), disk.growth.largest()) {
         (Cause::Topics(topics), _) => (format!("; topics that grow: {}", list(topics, per_second)), MAKE_ROOM),
         (Cause::OtherFiles, _) => ("; what grows is other files, not the topics".to_owned(), OTHER_FILES),

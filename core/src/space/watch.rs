@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Reserve, Shortage};
+use crate::model::{BrakeFacts, BrokerId, DiskUse, MIB, Moment, Shortage};
 
-use super::demand::{CALM, Demand};
-use super::disk::{Disk, Sample};
+use super::demand::{Demand, PAUSE};
+use super::disk::{Disk, HOLD, Sample};
 use super::growth::Growth;
-use super::look::{Look, Need, Place, QuotasSeen};
+use super::look::{Look, Need, Place, QuotasSeen, Replica};
 use super::quotas::{self, Brake, Changes, Quotas, Rate};
+use super::traffic::Traffic;
 use super::warnings;
 
 /// The time between two looks in danger, while another node brakes, for a forecast, and for a disk that is only full.
@@ -42,6 +43,8 @@ pub trait Site {
     /// Without `replicas`, it also leaves out the peers unless it finds a brake.
     fn look(&mut self, replicas: bool) -> Look;
     fn change(&mut self, change: Change) -> Result<(), String>;
+    /// Cuts the reserve of the disk with these directories down to `bytes`.
+    fn shrink_reserve(&mut self, paths: &[String], bytes: u64) -> Result<(), String>;
     /// Removes the throttle of `catch_up`, if there is one.
     fn end_throttle(&mut self) -> Result<(), String>;
     /// Passes the findings to people and the other nodes.
@@ -82,6 +85,7 @@ pub struct Findings {
 pub struct Watch {
     place: Place,
     disks: Vec<Watched>,
+    traffic: Traffic,
     circumstances: Circumstances,
     quotas: QuotasSeen,
     quotas_seen_at: Moment,
@@ -115,6 +119,54 @@ struct Watched {
     ordered_until: Moment,
     /// The quorum, or a partition, for which the cluster needs the disk.
     needed_by: Option<String>,
+    /// The size that its reserve must get now.
+    smaller_reserve: Option<u64>,
+    /// The reserve could not be cut, so it is no room.
+    is_reserve_stuck: bool,
+}
+
+impl Watched {
+    fn new() -> Watched {
+        Watched {
+            disk: Disk::new(),
+            demand: None,
+            ordered_until: Moment::ZERO,
+            needed_by: None,
+            smaller_reserve: None,
+            is_reserve_stuck: false,
+        }
+    }
+
+    /// A demand begins if the producers are about to fill the disk, and would also without its reserve.
+    fn begin(&mut self, now: Moment, need: Need, written: (&Traffic, &[&Replica]), may_act: bool) -> Option<Demand> {
+        let disk = &self.disk;
+        let inflow = disk.inflow();
+        let reserve = if may_act && !self.is_reserve_stuck { disk.sample.kept_reserve() as f64 } else { 0.0 };
+        let room = disk.room() + reserve;
+        let last_chance = disk.last_chance(inflow);
+        // If mostly other files or a replica that catches up fill it, the brake cannot help.
+        if room >= last_chance || inflow < disk.bytes.lasting_rate() / 4.0 {
+            return None;
+        }
+        // A brake would keep a partition below the size at which Kafka deletes.
+        let (traffic, replicas) = written;
+        let left_at_peak = room - traffic.growth_within(last_chance / inflow, replicas);
+        if left_at_peak > 0.0 {
+            let is_needed_at_peak = left_at_peak < reserve && reserve > MIB as f64 && disk.room() < reserve;
+            self.smaller_reserve = is_needed_at_peak.then_some((reserve / 2.0) as u64);
+            return None;
+        }
+        let keep = disk.keep(inflow);
+        Demand::begin(now, disk, need, (keep - reserve).max(keep / 2.0))
+    }
+
+    fn shrink_reserve(&mut self, site: &mut impl Site) {
+        let Some(bytes) = self.smaller_reserve.take() else { return };
+        match site.shrink_reserve(&self.disk.sample.paths, bytes) {
+            Ok(()) => self.disk.note_smaller_reserve(bytes),
+            Err(_) => self.is_reserve_stuck = true,
+        }
+    }
 }
 
 impl Change {
@@ -144,6 +196,7 @@ impl Watch {
         Watch {
             place,
             disks: Vec::new(),
+            traffic: Traffic::default(),
             circumstances: Circumstances::default(),
             quotas: QuotasSeen::default(),
             quotas_seen_at: Moment::ZERO,
@@ -167,6 +220,7 @@ impl Watch {
         self.circumstances = circumstances;
         let samples = site.sample();
         self.add(site.now(), samples);
+        self.disks.iter_mut().for_each(|watched| watched.shrink_reserve(site));
         // The other nodes need to know of a tight disk before they decide.
         site.publish(self.findings(site.now()));
         self.end_throttle(site);
@@ -191,8 +245,7 @@ impl Watch {
 
     fn end_throttle(&mut self, site: &mut impl Site) {
         // It must end before the brake does: replicas in sync use up the rate, and the others would never fetch.
-        let needs_it = |Watched { disk, .. }: &Watched| matches!(disk.sample.reserve, Reserve::Released(bytes) if disk.sample.free / 2 < bytes);
-        if !self.circumstances.is_broker_ready || self.disks.iter().any(needs_it) {
+        if !self.circumstances.is_broker_ready || self.disks.iter().any(|it| it.disk.awaits_room()) {
             self.throttle_due = Some((Moment::ZERO, PATIENCE));
         } else if let Some((due, pause)) = self.throttle_due
             && due <= site.now()
@@ -205,8 +258,7 @@ impl Watch {
         let mut before = std::mem::take(&mut self.disks);
         for sample in samples {
             let known = before.iter().position(|it| it.disk.sample.paths == sample.paths);
-            let new = || Watched { disk: Disk::new(), demand: None, ordered_until: Moment::ZERO, needed_by: None };
-            let mut watched = known.map_or_else(new, |index| before.swap_remove(index));
+            let mut watched = known.map_or_else(Watched::new, |index| before.swap_remove(index));
             let disk = &mut watched.disk;
             let lacked_bytes = disk.is_nearly_full();
             let lacked_inodes = disk.has_few_inodes();
@@ -214,8 +266,11 @@ impl Watch {
             if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
                 self.rooms_made = self.rooms_made.wrapping_add(1);
             }
+            if self.circumstances.may_brake && !watched.is_reserve_stuck {
+                watched.smaller_reserve = disk.smaller_reserve().or(watched.smaller_reserve);
+            }
             if disk.is_released() {
-                watched.ordered_until = if disk.sample.is_overruled { now } else { now + CALM };
+                watched.ordered_until = if disk.sample.is_overruled { now } else { now + PAUSE };
             }
             if !self.circumstances.is_broker_ready {
                 watched.demand = None;
@@ -224,6 +279,9 @@ impl Watch {
                 watched.disk.growth = Growth::default();
             }
             self.disks.push(watched);
+        }
+        if !self.circumstances.is_broker_ready || !self.disks.iter().any(|it| self.is_of_interest(it)) {
+            self.traffic = Traffic::default();
         }
         if !self.circumstances.is_broker_ready {
             self.quotas = QuotasSeen::default();
@@ -296,29 +354,50 @@ impl Watch {
 
     fn judge_disks(&mut self, now: Moment, look: &Look) {
         let quota = self.quotas.brake.rate();
-        for Watched { disk, demand, needed_by, .. } in &mut self.disks {
+        if let Some(replicas) = &look.replicas {
+            self.traffic.add(now, replicas);
+        }
+        let saves_most = self.brake_saves_most(look);
+        let outlook = look.outlook(&self.place, false);
+        for watched in &mut self.disks {
+            let Watched { disk, demand, needed_by, .. } = watched;
             let Some(replicas) = look.replicas_on(&disk.sample) else {
                 // Without sizes a demand stays as it is, but not on a disk with room.
                 demand.take_if(|it| it.is_outdated(now) && !disk.may_be_held());
                 continue;
             };
-            disk.growth.add(now, disk.sample.free, self.place.broker, &replicas);
+            disk.growth.add(now, disk.sample.room(), &replicas);
             let need = look.need(&self.place, &disk.sample, &replicas);
-            *needed_by = look.needed_by(&self.place, &disk.sample, &replicas, false);
+            let is_known = demand.is_some() || look.peers.is_some();
+            *needed_by = if is_known { outlook.victim(&disk.sample, &replicas) } else { None };
             let is_inherited = self.is_new && !replicas.is_empty();
-            *demand = match (*demand, quota) {
-                (Some(demand), Some(quota)) => demand.next(now, disk, need, (quota, self.quotas_since)),
-                (None, Some(quota))
-                    if is_inherited || (disk.is_released() && disk.is_in_margin() && need == Need::Needed) =>
-                {
+            watched.demand = match (*demand, quota) {
+                (Some(demand), Some(quota)) => {
+                    let fits = self.traffic.growth_within(HOLD, &replicas) < disk.room();
+                    demand.next(now, disk, (need, fits), (quota, self.quotas_since))
+                }
+                (None, Some(quota)) if is_inherited || (disk.awaits_room() && need == Need::Needed) => {
                     Some(Demand::at(now, disk, quota))
                 }
-                // This node's first value must not skip halvings.
-                (None, Some(quota)) => Demand::begin(now, disk, need).map(|it| it.at_least(quota)),
-                // A demand that is not in force must not run ahead of the quota.
-                (Some(_) | None, None) => Demand::begin(now, disk, need),
+                // A demand that is not in force must not run ahead of the quota, so it begins again.
+                (None, Some(_)) | (Some(_) | None, None) => {
+                    let need = if saves_most || outlook.loses_quorum(&disk.sample) { need } else { Need::Spare };
+                    let demand = watched.begin(now, need, (&self.traffic, &replicas), self.circumstances.may_brake);
+                    // This node's first value must not skip halvings.
+                    demand.map(|it| it.at_least(quota.unwrap_or(Rate::LOWEST)))
+                }
             };
         }
+    }
+
+    /// Whether the partitions that would stop get at least half of what is written to this broker. Otherwise the brake would
+    /// cost more than it saves.
+    fn brake_saves_most(&self, look: &Look) -> bool {
+        let outlook = look.outlook(&self.place, false);
+        let tight = self.disks.iter().filter(|it| it.disk.is_tight());
+        let endangered = tight.filter_map(|it| look.replicas_on(&it.disk.sample)).flatten();
+        let saved = self.traffic.to(endangered.filter(|it| outlook.justifies_brake(it)));
+        saved * 2.0 >= self.traffic.to(look.replicas.iter().flatten())
     }
 
     fn note_demands(&mut self, now: Moment, look: &Look) {
@@ -373,7 +452,7 @@ impl Watch {
         let mut shortages = Vec::from_iter(quota.map(warnings::brake_on));
         for watched @ Watched { disk, demand, needed_by, .. } in &self.disks {
             let is_ready = self.circumstances.is_broker_ready;
-            shortages.extend(warnings::of_disk(disk, demand.and(needed_by.as_deref()), is_ready));
+            shortages.extend(warnings::of_disk(disk, needed_by.as_deref(), demand.is_some(), is_ready));
             if is_ready
                 && self.lacks_sizes
                 && quota.is_none()

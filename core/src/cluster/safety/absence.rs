@@ -8,7 +8,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
 use crate::cluster::store::topic_settings::{PRESENCE_TOPIC, TOPIC};
 use crate::config::{Config, Node};
-use crate::model::{BrokerId, Condition, Need, NodeName, OtherNode, OthersSeen, PartitionSeen, WRITE_CLASSES};
+use crate::model::{BrokerId, Condition, DiskUse, Need, NodeName, OtherNode, OthersSeen, PartitionSeen, WRITE_CLASSES};
 use crate::start_guard::image::UNCLEAN_ELECTION;
 
 use super::verdict::{ClusterSnapshot, MemberSeen, MemberState, TopicSeen};
@@ -107,10 +107,16 @@ fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condi
         age: if is_kept_current { measured.min(CHANGE_SHOWS) } else { measured },
         is_healthy: presence.seen.healthy,
         waits_to_stop: presence.facts.waits_to_stop,
-        is_tight: presence.facts.brake.is_some_and(|it| it.is_tight),
+        is_tight: presence.facts.brake.is_some_and(|it| it.is_tight) || presence.facts.disks.iter().any(fills_soon),
         slowdown: presence.facts.shortages.iter().find(|it| it.is_slowdown()).map(|it| it.code.clone()),
         usage,
     })
+}
+
+/// The brake waits for the last minute, but a broker that is taken out needs time to catch up before then.
+fn fills_soon(disk: &DiskUse) -> bool {
+    const HOUR: u64 = 3600;
+    disk.free < disk.size / 50 || disk.seconds_left.is_some_and(|left| left < HOUR)
 }
 
 #[cfg(test)]

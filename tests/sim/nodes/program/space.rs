@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_node_core::model::{Automatic, Moment, Reserve};
 use kafka_node_core::node::{Input, JobKind, Reading, SpaceRound};
 use kafka_node_core::space::disk::Sample;
-use kafka_node_core::space::look::{Look, QuotasSeen, Replica};
+use kafka_node_core::space::look::{Limit, Look, QuotasSeen, Replica};
 use kafka_node_core::space::quotas::{OWN_CLIENT, Quotas};
 use kafka_node_core::space::reserve::{self, Found, Room, Step};
 use kafka_node_core::space::watch::{Change, Findings, Site};
@@ -15,7 +15,7 @@ use crate::broker_id;
 use crate::clock::Time;
 use crate::invariants::{Broken, hold};
 use crate::nodes::kafka::quotas::quota_of;
-use crate::nodes::schedule::path;
+use crate::nodes::schedule::{Retention, path};
 use crate::nodes::world::World;
 
 /// How many quotas the cluster stores in one tick.
@@ -114,14 +114,20 @@ impl At<'_> {
             Found::Released => Reserve::Released(reserve::bytes(self.round.reserve, disk.size)),
         };
         let is_overruled = self.round.overrules(|| Some(Duration::from_millis(changed_at)));
-        Sample { paths, size: disk.size, free, reserve, has_vote, is_overruled, ..Sample::default() }
+        let whole_reserve = self.round.whole_reserve(disk.size);
+        Sample { paths, size: disk.size, free, reserve, whole_reserve, has_vote, is_overruled, ..Sample::default() }
     }
 
     fn replicas(&self) -> Vec<Replica> {
         let machine = &self.world.hosts[self.node].machine;
         let Some(image) = self.world.image() else { return Vec::new() };
         let each = image.partitions.iter().enumerate().filter_map(|(index, partition)| {
+            let Retention { segment, bytes, .. } = partition.retention;
+            let delay = Duration::from_nanos(self.world.cluster.retention_check + self.world.cluster.delete_delay);
+            let me = broker_id(self.node);
             Some(Replica {
+                limit: bytes.map(|bytes| Limit { bytes: bytes + segment, delay }),
+                is_in_sync: partition.state.in_sync.contains(&me) && image.is_alive(me),
                 partition: partition.state.id.clone(),
                 directory: path(machine.place(index)),
                 bytes: machine.log(index)?.size(),
@@ -170,6 +176,13 @@ impl Site for At<'_> {
         self.acted.extend(change.to.rate().map(|_| Automatic::Brake));
         self.world.hosts[self.node].process.iter_mut().for_each(|it| it.quota_writes = std::mem::take(&mut writes));
         if succeeds { Ok(()) } else { Err("no reply".to_owned()) }
+    }
+
+    fn shrink_reserve(&mut self, paths: &[String], bytes: u64) -> Result<(), String> {
+        let directory = (0..self.world.cluster.directories).find(|it| paths == [path(*it)]).expect("a disk");
+        self.world.hosts[self.node].disks[directory].reserve = Found::Kept(bytes);
+        self.world.log(self.node, || format!("cuts its reserve to {bytes} bytes"));
+        Ok(())
     }
 
     fn end_throttle(&mut self) -> Result<(), String> {

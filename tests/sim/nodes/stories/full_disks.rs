@@ -133,11 +133,12 @@ fn producers_keep_moving_until_the_disk_would_have_been_full() {
     for seed in seeds(4) {
         for (size, seconds) in [(8 * GIB, 120), (100 * GIB, 600), (LARGE, 3000)] {
             let mut world = filling(&cluster(seed, size), seed, 4 * MIB * seconds, 2, 4 * MIB);
-            for _ in 0..seconds / 60 {
+            for _ in 0..seconds / 60 - 1 {
                 let written = written_in(&mut world, MIN)[0];
                 assert!(written > 16 * MIB, "{written} bytes in a minute: {world}");
             }
-            world.wait(5 * seconds * SEC);
+            assert!(world.clients.producers.iter().all(|it| it.tally.failed == 0), "{world}");
+            world.wait(20 * MIN);
             assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
         }
     }
@@ -146,7 +147,7 @@ fn producers_keep_moving_until_the_disk_would_have_been_full() {
 #[test]
 fn a_large_disk_lasts_for_hours_under_the_brake() {
     let mut world = filling(&cluster(0, LARGE), 0, 50 * GIB, 4, 100 * MIB);
-    world.wait(5 * HOUR);
+    world.wait(2 * HOUR);
     assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
 }
 
@@ -208,6 +209,7 @@ fn one_full_disk_is_spared_but_not_the_second() {
     );
     // The node that has set the brake never returns.
     world.drop_supervisor(1);
+    world.hosts[1].disks[0].size = LARGE;
     world.wait(100 * SEC);
     assert!(world.quotas.is_braked(), "its supervisor may only be restarting: {world}");
     world.wait(130 * SEC);
@@ -288,12 +290,10 @@ fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
 }
 
 #[test]
-fn a_slow_fill_by_many_light_producers_leaves_hours_too() {
-    let mut world = with_small_buffers(filling(&cluster(0, LARGE), 0, 11 * GIB, 50, MIB));
-    world.wait(6500 * SEC);
-    assert!(world.counts.codes.contains(Shortage::BRAKE_LEAKS), "{world}");
-    world.wait(5 * HOUR - 6500 * SEC);
-    assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+fn a_slow_fill_by_many_light_producers_is_held_for_longer_than_it_would_have_lasted() {
+    let mut world = with_small_buffers(filling(&cluster(0, LARGE), 0, GIB, 50, MIB));
+    world.wait(25 * MIN);
+    assert!(dead_and_brakings(&world) == (0, 1) && world.counts.codes.contains(Shortage::BRAKE_LEAKS), "{world}");
 }
 
 #[test]
@@ -365,15 +365,13 @@ fn no_node_relies_on_a_quota_that_another_saw_long_ago() {
 #[test]
 fn a_restart_does_not_stop_the_producers_while_there_is_room() {
     for seed in seeds(4) {
-        let mut world = filling(&cluster(seed, 100 * GIB), seed, 4 * MIB * 600, 2, 4 * MIB);
-        world.wait(4 * MIN);
+        let mut world = filling(&cluster(seed, 100 * GIB), seed, 4 * MIB * 120, 2, 4 * MIB);
+        world.wait(25 * SEC);
         assert!(world.quotas.is_braked(), "{world}");
         world.go(&[Reload(0)]);
-        for _ in 0..6 {
-            let written = written_in(&mut world, MIN)[0];
-            assert!(written > 16 * MIB, "{written} bytes in a minute: {world}");
-        }
-        world.wait(HOUR);
+        let written = written_in(&mut world, MIN)[0];
+        assert!(written > 16 * MIB, "{written} bytes in a minute: {world}");
+        world.wait(30 * MIN);
         assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
     }
 }
@@ -394,7 +392,7 @@ fn a_new_saw_tooth_on_a_tiny_disk_is_braked_only_in_its_last_minute_and_not_for_
     for seed in seeds(20) {
         for (rate, most) in [(MIB / 2, 0), (MIB, 1)] {
             let cluster = with_retention(cluster(seed, SMALL), 10 * SEC, 2 * MIB / 3);
-            let mut world = with_small_buffers(filling(&cluster, seed, 54 * MIB, 1, rate));
+            let mut world = filling(&cluster, seed, 54 * MIB, 1, rate);
             keep_size(&mut world, 4 * MIB);
             world.wait(10 * MIN);
             assert!(world.counts.brakings <= most && !world.quotas.is_braked() && all_live(&world), "{rate}: {world}");
@@ -416,4 +414,56 @@ fn a_retention_that_deletes_too_little_does_not_hide_a_runaway() {
         }
         assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
     }
+}
+
+#[test]
+fn the_brake_ends_when_the_disk_stops_growing() {
+    for (seconds, ends_within) in [(70, 3 * MIN), (400, 5 * MIN)] {
+        let mut world = runaway(0, 2);
+        world.wait(seconds * SEC);
+        assert!(world.quotas.is_braked(), "{world}");
+        world.clients.producers.clear();
+        world.wait(ends_within);
+        assert!(!world.quotas.is_braked() && all_live(&world), "{seconds}: {world}");
+    }
+}
+
+#[test]
+fn a_brake_that_the_last_release_has_left_on_a_steady_disk_ends() {
+    let mut world = filling(&with_retention(cluster(0, 100 * GIB), 40 * SEC, 4 * MIB), 0, 1500 * MIB, 1, 3 * MIB);
+    world.go(&[
+        SetRetention("orders", Retention { time: Some(MIN), ..world.cluster.partitions[0].retention }),
+        Pass(3 * MIN),
+    ]);
+    let set = steps(&Quotas::new(), Brake::On(Rate::up_to(MIB / 4)), 0).into_iter().flatten();
+    *world.quotas.edit() = set.map(|(entity, value)| (entity, value.unwrap())).collect();
+    world.go(&[Step::Leave(0, 1500 * MIB), Step::Leave(1, 1500 * MIB), Step::Leave(2, 1500 * MIB)]);
+    world.go(&[Reload(0), Reload(1), Reload(2), Pass(5 * MIN)]);
+    assert!(world.quotas.values().is_empty() && all_live(&world), "{world}");
+}
+
+#[test]
+fn a_topic_that_needs_every_replica_stalls_no_busier_one() {
+    let mut cluster = cluster(0, SMALL);
+    cluster.partitions.push(NewPartition { min_in_sync: 2, ..NewPartition::new("audit", &[0, 1]) });
+    let mut world = filling(&cluster, 0, 480 * MIB, 2, 4 * MIB);
+    world.hosts[1..].iter_mut().for_each(|it| it.disks[0].size = LARGE);
+    world.go(&[Produce(Client::java("canary", "audit", 20 * 1024)), Pass(90 * SEC)]);
+    assert!(says(&world, 0, Shortage::DISK_FILLS, "the partition audit-"), "{world}");
+    world.wait(2 * MIN);
+    assert_eq!(dead_and_brakings(&world), (1, 0), "{world}");
+}
+
+#[test]
+fn the_reserve_gives_way_to_a_peak_that_fits_only_without_it_and_returns_later() {
+    let cluster = Cluster { settings: "", ..with_retention(cluster(0, 4 * GIB), 5 * SEC, 4 * MIB) };
+    let mut world = World::started(&cluster, 0);
+    world.go(&[Pass(10 * SEC), Step::Preload("orders", 3 * GIB, 0)]);
+    keep_size(&mut world, 400 * MIB);
+    world.go(&[Step::Leave(0, 495 * MIB), Step::Leave(1, 495 * MIB), Step::Leave(2, 495 * MIB)]);
+    world.go(&producers(1, 2 * MIB));
+    world.wait(6 * MIN);
+    assert!(dead_and_brakings(&world) == (0, 0) && says(&world, 0, Shortage::DISK_FULL, "rescue has only"), "{world}");
+    make_room(&mut world, MIN);
+    assert_eq!(world.hosts[0].disks[0].reserve, Found::Kept(256 * MIB), "{world}");
 }

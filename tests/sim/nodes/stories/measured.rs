@@ -1,82 +1,52 @@
 //! The test of the models: each of these faults of kafka-node was first seen on real JVMs, and its figures there are in
 //! the comments. When one is corrected, its story asserts the right result instead.
 
-use kafka_node_core::model::{MIB, Shortage};
-use kafka_node_core::space::quotas::{Brake, Rate};
+use kafka_node_core::model::Shortage;
 
 use crate::clock::{MIN, MS, SEC};
 use crate::nodes::families::emergencies::{EVENTS, cut_all, two_topics};
 use crate::nodes::families::{ordinary, slow_disks};
 use crate::nodes::kafka::producers::Tally;
-use crate::nodes::schedule::Step::{Heal, KillBroker, Pass, Reload};
+use crate::nodes::schedule::Step::{Heal, KillBroker, Pass};
 use crate::nodes::schedule::{Kind, Schedule};
-use crate::nodes::twins::all_actions;
 use crate::nodes::world::World;
-
-/// The worlds with kafka-node's actions, and without them.
-fn with_twin(schedule: &Schedule) -> [World; 2] {
-    [Vec::new(), all_actions()].map(|reporting| {
-        let mut world = World::new(&schedule.cluster, 0);
-        world.reporting = reporting;
-        assert!(world.run(&schedule.steps).is_ok(), "{world}");
-        world
-    })
-}
 
 fn tally(world: &World, producer: usize) -> Tally {
     world.clients.producers[producer].tally
 }
 
-fn failed_records(world: &World, producer: usize) -> u64 {
-    tally(world, producer).failed / world.cluster.record_size
+#[track_caller]
+fn assert_unbraked(schedule: &Schedule) -> World {
+    let mut world = World::new(&schedule.cluster, 0);
+    assert!(world.run(&schedule.steps).is_ok(), "{world}");
+    let is_served = |it: Tally| it.failed == 0 && it.without_writes == 0 && it.acknowledged > it.wanted / 100 * 99;
+    assert!(world.counts.brakings == 0 && world.clients.producers.iter().all(|it| is_served(it.tally)), "{world}");
+    world
 }
 
-fn quota(world: &World) -> Option<u64> {
-    Brake::of(world.quotas.values()).rate().map(Rate::bytes)
-}
-
-fn is_unharmed(world: &World) -> bool {
-    let tallies = || world.clients.producers.iter().map(|it| it.tally);
-    tallies().all(|it| it.failed == 0 && it.without_writes == 0 && it.acknowledged > it.wanted / 100 * 99)
-}
-
-/// The quota fell to 16 kB/s at 129 MB free, the topic stayed at 152 of 200 MB, and 302 records failed.
+/// With 0.6.0 the quota fell to 16 kB/s at 129 MB free, the topic stayed at 152 of 200 MB, and 302 records failed.
 #[test]
-fn the_brake_stops_the_retention_that_would_free_the_disk() {
-    let [ours, twin] = with_twin(&ordinary::full_by_design(0));
-    let size = ours.hosts[0].machine.log(0).expect("a log").size();
-    assert!(quota(&ours) == Some(16 * 1024) && (130 * MIB..200 * MIB).contains(&size), "{size}: {ours}");
-    assert!((200..700).contains(&failed_records(&ours, 0)), "{ours}");
-    assert!(is_unharmed(&twin), "{twin}");
+fn the_brake_does_not_stop_the_retention_that_frees_the_disk() {
+    assert_unbraked(&ordinary::full_by_design(0));
 }
 
-/// Both producers fell to 16 kB/s, and about 330 records of each failed in the first 200 s.
+/// With 0.6.0 both producers fell to 16 kB/s, and about 330 records of each failed in the first 200 s.
 #[test]
-fn one_old_record_with_one_replica_stops_the_whole_cluster() {
-    let [ours, twin] = with_twin(&ordinary::forgotten_topic(0));
-    assert!(quota(&ours) == Some(16 * 1024) && failed_records(&ours, 0).min(failed_records(&ours, 1)) > 300, "{ours}");
-    assert!(twin.hosts[0].has_had_full_disk && is_unharmed(&twin), "{twin}");
+fn one_old_record_with_one_replica_stops_no_producer() {
+    let ours = assert_unbraked(&ordinary::forgotten_topic(0));
+    assert!(ours.hosts[0].has_had_full_disk, "{ours}");
 }
 
-/// Three minutes after the load, the orders were still held at 1 MB/s, and each waited 34 s.
+/// With 0.6.0 the orders were still held at 1 MB/s three minutes after the load, and each waited 34 s.
 #[test]
-fn a_load_that_fits_leaves_the_brake_on() {
-    let [ours, twin] = with_twin(&ordinary::nightly_load(0));
-    assert!(quota(&ours).is_some_and(|it| it <= 2 * MIB) && ours.hosts[0].free(0) > 1450 * MIB, "{ours}");
-    assert!((15 * SEC..70 * SEC).contains(&tally(&ours, 0).longest_wait), "{ours}");
-    assert!(is_unharmed(&twin), "{twin}");
+fn a_load_that_fits_is_not_braked() {
+    assert_unbraked(&ordinary::nightly_load(0));
 }
 
-/// The brake was on 10 s after the reload, and still after three minutes. Records waited up to 35 s.
+/// With 0.6.0 the brake was on 10 s after the reload, and still after three minutes. Records waited up to 35 s.
 #[test]
-fn a_reload_brakes_a_steady_disk() {
-    let mut schedule = ordinary::reload_while_full(0);
-    let [ours, twin] = with_twin(&schedule);
-    assert!(ours.quotas.is_braked() && (15 * SEC..70 * SEC).contains(&tally(&ours, 0).longest_wait), "{ours}");
-    assert!(is_unharmed(&twin), "{twin}");
-    schedule.steps.retain(|step| !matches!(step, Reload(_)));
-    let [without_reload, _] = with_twin(&schedule);
-    assert!(without_reload.counts.brakings == 0 && is_unharmed(&without_reload), "{without_reload}");
+fn a_reload_brakes_no_steady_disk() {
+    assert_unbraked(&ordinary::reload_while_full(0));
 }
 
 /// 160 s after the second pause the broker was still down, for 56 more minutes. Another broker's crash then stopped the

@@ -31,18 +31,6 @@ const LOSING: &[(&str, &str, &str)] = &[
     ("power-cut", "take-out", "lost records"),
     ("all-at-once", "all", "failed records, time without writes"),
     ("all-at-once", "take-out", "failed records, time without writes"),
-    ("full-by-design", "all", "harm to served clients"),
-    ("full-by-design", "brake", "harm to served clients"),
-    ("full-by-design", "reserve", "harm to served clients"),
-    ("forgotten-topic", "all", "harm to served clients"),
-    ("forgotten-topic", "brake", "harm to served clients"),
-    ("forgotten-topic", "reserve", "failed records, throughput"),
-    ("nightly-load", "all", "harm to served clients"),
-    ("nightly-load", "brake", "harm to served clients"),
-    ("nightly-load", "reserve", "harm to served clients"),
-    ("reload-while-full", "all", "harm to served clients"),
-    ("reload-while-full", "brake", "harm to served clients"),
-    ("reload-while-full", "reserve", "harm to served clients"),
     ("hourly-snapshots", "all", "time without a replica"),
     ("hourly-snapshots", "take-out", "time without a replica"),
 ];
@@ -54,7 +42,7 @@ const DRAIN: Time = 20 * SEC;
 type Comparisons = BTreeMap<(usize, Option<Automatic>), Comparison>;
 
 /// All that have a switch. A node then still restarts and fences a broker that has exited, and protects the last copy.
-pub fn all_actions() -> Vec<Automatic> {
+fn all_actions() -> Vec<Automatic> {
     Automatic::ALL.into_iter().filter(|action| action.can_only_report()).collect()
 }
 
