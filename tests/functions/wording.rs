@@ -53,7 +53,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         WaitReason::WatchdogOff(off),
         BudgetExhausted { action: Intervention::Restart(role), times: 2, period: since, left: since },
         DiskStalled { path: text(), since },
-        TakenOut { path: text(), since, is_relapse: true, is_stopping: true },
+        TakenOut { path: text(), since, is_stopping: true },
         ProbeFailed { error: text() },
         BrokerUnregistered { role },
         BrokerUnlisted { advertised: text() },

@@ -204,7 +204,7 @@ impl Automatic {
                 name: "take-out",
                 trigger: "only this node's broker keeps waiting for a slow disk",
                 effect: "stops the broker until the disk is fast again; with ZooKeeper it first resigns as the controller",
-                worst_case: "its partitions lack a replica for hours, and a second fault stops their writes until it is back",
+                worst_case: "its partitions lack a replica while the disk is slow, and a second fault stops their writes until it has caught up",
                 budget: Budget::Watchdog,
                 switch: Switch::Watchdog,
             },

@@ -157,12 +157,11 @@ pub enum WaitReason {
     DiskStalled { path: String, since: Duration },
     #[error(
         "the broker was stopped {} ago, because the slow disk of {path} made the others wait; it starts when that disk \
-         is fast again or the cluster needs it, or after kafka-node watchdog off; {}{}check the disk with dmesg and iostat",
+         is fast again or the cluster needs it, or after kafka-node watchdog off; {}check the disk with dmesg and iostat",
         Span(*.since),
-        if *.is_stopping { "before that it must write its logs to that disk, and exit; " } else { "" },
-        if *.is_relapse { "it was slow again after its last return, so it stays out longer; " } else { "" }
+        if *.is_stopping { "before that it must write its logs to that disk, and exit; " } else { "" }
     )]
-    TakenOut { path: String, since: Duration, is_relapse: bool, is_stopping: bool },
+    TakenOut { path: String, since: Duration, is_stopping: bool },
     /// The cause is on kafka-node's side, or at least says nothing about the JVM.
     #[error("kafka-node cannot tell whether the JVM responds, and leaves it alone: {error}")]
     ProbeFailed { error: String },

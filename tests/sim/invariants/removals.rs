@@ -33,15 +33,9 @@ pub fn no_trial_begins_while_the_jvm_runs(runs: bool) -> Verdict {
     require(!runs, || "a trial beside the broker".to_owned())
 }
 
-/// `waited` with a sound disk and reliable replies, after the first removal.
+/// `waited` with a sound disk and reliable replies, however often the broker was out before.
 pub fn the_broker_returns_after_its_disk(waited: Time) -> Verdict {
     require(waited <= MIN, || format!("still out after {}", s(waited)))
-}
-
-/// `absences`: how long the broker was out each time that its trials let it return, under one supervisor.
-pub fn a_broker_that_relapses_stays_out_longer(absences: &[Time]) -> Verdict {
-    let least = [30 * SEC, 2 * MIN, 10 * MIN, 60 * MIN];
-    require(absences.iter().zip(least).all(|(absence, least)| *absence >= least), || format!("{absences:?}"))
 }
 
 pub fn a_removal_and_every_other_wait_have_a_reason(view: &NodeView, is_out: bool) -> Verdict {

@@ -14,8 +14,6 @@ use super::world::World;
 
 /// The longest downtime and the slowest recovery, and several turns of the operator.
 const HEALS_WITHIN: Time = 7 * MIN;
-/// A broker that was taken out twice waits for the watchdog's budget.
-const RETURNS_WITHIN: Time = 65 * MIN;
 /// How long the nodes go on after the metadata is lost, in which no broker may give up its newer copy.
 const AFTERMATH: Time = 80 * SEC;
 
@@ -27,8 +25,7 @@ impl World {
                 self.pass(AFTERMATH)?;
                 return Ok(Ending::LostMetadata);
             }
-            let has_relapse = self.hosts.iter().any(|it| it.removal.times.len() > 1);
-            if self.now - began >= if has_relapse { RETURNS_WITHIN } else { HEALS_WITHIN } {
+            if self.now - began >= HEALS_WITHIN {
                 if let Some(ending) = self.deadlock() {
                     return Ok(ending);
                 }

@@ -22,9 +22,6 @@ pub struct Removals {
     awaits_start: bool,
     /// From the exit after a removal until the broker is in sync, or has another fault.
     is_missing: bool,
-    returned_at: Time,
-    /// How long the broker was out each time that its trials let it return, since its relapses began.
-    pub absences: Vec<Time>,
     /// A reply to its supervisor was lost or late less than a minute before this time.
     pub unreliable_until: Time,
     down_for: Time,
@@ -37,7 +34,6 @@ impl Removals {
     pub fn forget(&mut self) {
         self.out_since = None;
         self.awaits_start = false;
-        self.absences.clear();
     }
 
     pub fn note_start(&mut self) -> Result<(), Broken> {
@@ -57,9 +53,6 @@ impl World {
             Notice::TakenOut { .. } => {
                 removal.out_since = Some(now);
                 removal.times.push(now);
-                if now - removal.returned_at >= 60 * MIN {
-                    removal.absences.clear();
-                }
                 let recent = removal.times.iter().filter(|at| now - **at < 60 * MIN).count();
                 hold!(no_action_beyond_the_budget(Intervention::Fence, recent));
                 hold!(no_action_while_the_watchdog_is_off(Intervention::Fence, is_watchdog_off));
@@ -71,14 +64,9 @@ impl World {
                 hold!(a_broker_that_is_out_does_not_start(removal.out_since.is_some()));
             }
             Notice::Returns { cause } => {
-                let since = removal.out_since.take().expect("a removal");
-                if matches!(cause, ReturnCause::Healed(_)) {
-                    removal.absences.push(now - since);
-                }
+                removal.out_since.take().expect("a removal");
                 removal.returns.push(cause.clone());
-                removal.returned_at = now;
                 removal.awaits_start = true;
-                hold!(a_broker_that_relapses_stays_out_longer(&removal.absences));
             }
             Notice::GateWaits { kind: DownKind::Stop, .. } => self.note_action(Automatic::HoldStop)?,
             _ => {}
@@ -115,7 +103,7 @@ impl World {
         let copies = self.works(node) && host.disks.iter().any(|disk| disk.waiting_quarters() > 0);
         let is_reliable = self.now >= removal.unreliable_until;
         let is_sound = host.disks.iter().all(|disk| disk.condition == Condition::Sound);
-        let could_return = is_kept_out && is_reliable && is_sound && removal.times.len() == 1;
+        let could_return = is_kept_out && is_reliable && is_sound;
 
         let removal = &mut self.hosts[node].removal;
         removal.is_missing = is_missing;

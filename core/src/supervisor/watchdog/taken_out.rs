@@ -5,13 +5,13 @@
 //!   so the next supervisor starts it.
 //! - The disk gets no trial while the JVM runs.
 //! - A broker that is behind for too long starts, however often it has returned meanwhile.
-//! - A disk that passes its trials and is slow again stays out longer each time.
+//! - Once the disk passes its trials, the broker starts, whatever happened before. The budget limits only the stops.
 
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, DiskTrial, Intervention, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage,
-    SignalReason, SlowDisk, WaitReason,
+    Automatic, DiskTrial, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage, SignalReason, SlowDisk,
+    WaitReason,
 };
 use crate::supervisor::event::{Action, Probe};
 use crate::supervisor::node::Supervisor;
@@ -33,8 +33,6 @@ const TRIALS: u32 = 4;
 const FAST_WRITE: Duration = Duration::from_millis(50);
 /// The time for the bytes of a trial.
 pub const TRIAL_TIME: Duration = Duration::from_secs(2);
-/// The time before the first trial, by the number of relapses. A cloud's disk saves up credits while it is idle.
-const REST_MINUTES: [u64; 5] = [0, 2, 10, 60, 240];
 /// A quarter of the default of `delete.retention.ms`.
 const LONGEST_ABSENCE: Duration = Duration::from_secs(6 * 3600);
 /// With ZooKeeper, a broker that closes its logs can still win the election of a controller. It then resigns again.
@@ -57,7 +55,6 @@ pub(in crate::supervisor) struct TakenOut {
     looks: PollTimer,
     trials: PollTimer,
     trial: DiskTrial,
-    is_relapse: bool,
     passed: u32,
 }
 
@@ -65,7 +62,6 @@ pub(in crate::supervisor) struct TakenOut {
 #[derive(Debug, Default)]
 pub(in crate::supervisor) struct Returns {
     last: Option<(Moment, ReturnCause)>,
-    relapses: usize,
     /// The first removal since the broker was last in sync.
     behind_since: Option<Moment>,
 }
@@ -134,12 +130,7 @@ impl TakenOut {
     }
 
     pub(in crate::supervisor) fn reason(&self, now: Moment, is_stopping: bool) -> WaitReason {
-        WaitReason::TakenOut {
-            path: self.trial.path.clone(),
-            since: now.since(self.since),
-            is_relapse: self.is_relapse,
-            is_stopping,
-        }
+        WaitReason::TakenOut { path: self.trial.path.clone(), since: now.since(self.since), is_stopping }
     }
 
     pub(super) fn wakeup(&self) -> Option<Moment> {
@@ -149,11 +140,6 @@ impl TakenOut {
 
 impl Supervisor {
     pub(super) fn take_out(&mut self, now: Moment, disk: &SlowDisk) {
-        self.returns.relapses = match self.returns.recent(now) {
-            None => 0,
-            Some(ReturnCause::Healed(_)) => (self.returns.relapses + 1).min(REST_MINUTES.len() - 1),
-            Some(ReturnCause::Needed(_) | ReturnCause::WatchdogOff) => self.returns.relapses,
-        };
         // Half as much again as the disk has managed while it was slow, but no more than any sound disk writes.
         let managed = disk.usage.disk_written.unwrap_or(0).saturating_mul(TRIAL_TIME.as_secs());
         let bytes = managed.saturating_add(managed / 2).clamp(4 * MIB, 64 * MIB);
@@ -167,7 +153,6 @@ impl Supervisor {
             looks: PollTimer::default(),
             trials: PollTimer::default(),
             trial: DiskTrial { path: disk.path.clone(), write_time: FAST_WRITE, bytes },
-            is_relapse: self.returns.relapses > 0,
             passed: 0,
         });
         self.episode = None;
@@ -211,14 +196,10 @@ impl Supervisor {
         if matches!(self.jvms.broker().state, State::Backoff { .. }) {
             self.jvms.broker_mut().enter(now, State::Waiting(Wait::suspended()));
         }
-        // Without a budget, the next relapse would have no cure.
-        let has_budget =
-            self.watchdog.restraint(now, Automatic::TakeOut, Intervention::Fence, &self.out.policy).is_none();
-        let is_healed = taken.passed >= TRIALS && (has_budget || self.returns.relapses == 0);
         let cause = match taken.lasting_need(now) {
             _ if !acts => Some(ReturnCause::WatchdogOff),
             Some(need) => Some(ReturnCause::Needed(need)),
-            None => is_healed.then(|| ReturnCause::Healed(taken.trial.path.clone())),
+            None => (taken.passed >= TRIALS).then(|| ReturnCause::Healed(taken.trial.path.clone())),
         };
         if let Some(cause) = cause {
             self.taken_out = None;
@@ -232,8 +213,7 @@ impl Supervisor {
         if let Some(ask) = taken.looks.ask(now, &mut self.out) {
             self.out.probe(Probe::Others { ask });
         }
-        let rest = REST_MINUTES.get(self.returns.relapses).copied().unwrap_or(0);
-        taken.trials.start(now + Duration::from_secs(60 * rest));
+        taken.trials.start(now);
         if let Some(ask) = taken.trials.ask(now, &mut self.out) {
             self.out.probe(Probe::DiskTrial { ask, trial: taken.trial.clone() });
         }

@@ -23,7 +23,7 @@ const HOLD: Duration = Duration::from_secs(15);
 
 #[test]
 fn a_broker_with_a_slow_disk_is_named_taken_out_and_returns() {
-    budget::take(4, 180);
+    budget::take(4, 300);
     let cluster = Cluster::start(default_bed("127.0.241"));
     let story = &cluster.story;
     let healthy = story.active_controller();
@@ -38,6 +38,10 @@ fn a_broker_with_a_slow_disk_is_named_taken_out_and_returns() {
     story.allow_exit(sick);
     story.run(sick, "watchdog on");
     cluster.until_taken_out(sick);
+    cluster.heal(&[sick]);
+
+    // This uses up the budget, which must not delay the return.
+    cluster.take_out(sick);
     cluster.heal(&[sick]);
     story.assert_no_send_failed();
 }
@@ -98,7 +102,6 @@ mod variants {
         causes::provoke_each();
     }
 
-    /// A second removal of the same node would last an hour.
     fn take_out_two_in_turn(bed: Bed) {
         let mut cluster = Cluster::start(bed);
         let first = cluster.story.active_controller();

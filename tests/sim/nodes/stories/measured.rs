@@ -49,28 +49,22 @@ fn a_reload_brakes_no_steady_disk() {
     assert_unbraked(&ordinary::reload_while_full(0));
 }
 
-/// 160 s after the second pause the broker was still down, for 56 more minutes. Another broker's crash then stopped the
-/// writes for 19 s, against 0.3 s before.
+/// With 0.6.0 the broker was still down 160 s after the second pause, for 56 more minutes. Another broker's crash then
+/// stopped the writes for 19 s, against 0.3 s before.
 #[test]
-fn two_short_pauses_keep_a_broker_with_a_sound_disk_down_for_an_hour() {
+fn after_two_short_pauses_a_crash_costs_no_more_than_before() {
     let cluster = slow_disks::cluster(Kind::of_seed(0), 3);
-    let pauses = |world: &mut World| {
-        world.go(&[slow_disks::orders(&cluster), Pass(30 * SEC), KillBroker(1), Pass(SEC), Heal, Pass(MIN)]);
-        assert!(tally(world, 0).longest_stand < 3 * SEC, "{world}");
-        world.go(&ordinary::snapshot(20 * SEC, 0));
-        world.go(&[Heal, Pass(MIN)]);
-        world.go(&ordinary::snapshot(20 * SEC, 160 * SEC));
-        assert!(world.hosts[0].removal.times.len() == 2 && !world.serves(0), "{world}");
-    };
     let mut world = World::started(&cluster, 0);
-    pauses(&mut world);
-    world.wait(50 * MIN);
-    assert!(!world.serves(0), "{world}");
-
-    let mut world = World::started(&cluster, 0);
-    pauses(&mut world);
+    world.go(&[slow_disks::orders(&cluster), Pass(30 * SEC), KillBroker(1), Pass(SEC), Heal, Pass(MIN)]);
+    assert_eq!(tally(&world, 0).without_writes, 0, "{world}");
+    for _ in 0..2 {
+        world.go(&ordinary::snapshot(20 * SEC, MIN));
+        assert!(world.is_healthy(), "{world}");
+        world.wait(100 * SEC);
+    }
+    let before = tally(&world, 0).without_writes;
     world.go(&[KillBroker(1), Pass(2 * MIN)]);
-    assert!(tally(&world, 0).longest_stand > 3 * SEC, "{world}");
+    assert_eq!(tally(&world, 0).without_writes, before, "{world}");
 }
 
 /// One disk was slow for a moment, and was last written 25 s before the cut. Its node booted 12 s after the others, and

@@ -1,11 +1,12 @@
 //! Slow disks: when a broker is taken out and returns, and the cases in which it must stay. The first node has the trouble.
 
 use kafka_node_core::model::{
-    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Restraint, ReturnCause, Role, WaitReason,
+    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, WaitReason,
 };
 use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, MS, SEC};
+use crate::nodes::families::ordinary::snapshot;
 use crate::nodes::families::slow_disks::{cluster, orders, with_further_faults};
 use crate::nodes::schedule::Condition::{Slow, SlowUnderLoad, Sound, Stalled, Weak};
 use crate::nodes::schedule::Step::{Disk, Down, Heal, KillBroker, Pass, Repair};
@@ -54,15 +55,20 @@ fn make_controller(world: &mut World) {
     world.change(|image| image.controller = image.sessions[0]);
 }
 
+/// Why the first broker is not taken out.
+fn withheld(world: &World) -> Option<Restraint> {
+    world.view(0).expect("a supervisor").waiting_for.into_iter().find_map(|it| match it.reason {
+        WaitReason::Withheld { remedy: Remedy::TakeOut { .. }, why } => Some(why),
+        _ => None,
+    })
+}
+
 /// No broker is taken out in the next minutes, and `why` gives this reason.
 #[track_caller]
 fn expect_stay(world: &mut World, doubt: Doubt) {
     let before = removals(world);
     world.wait(2 * MIN);
-    let expected = Restraint::Doubt(doubt);
-    let mut reasons = world.view(0).expect("a supervisor").waiting_for.into_iter().map(|it| it.reason);
-    let says_why = reasons.any(|it| matches!(it, WaitReason::Withheld { why, .. } if why == expected));
-    assert!(says_why && removals(world) == before, "{world}");
+    assert!(withheld(world) == Some(Restraint::Doubt(doubt)) && removals(world) == before, "{world}");
 }
 
 #[test]
@@ -111,10 +117,22 @@ fn it_returns_and_stays_if_the_others_get_slow_without_it() {
 }
 
 #[test]
-fn a_disk_that_only_passes_its_trials_does_not_flap() {
+fn only_the_budget_limits_the_stops_for_a_disk_that_passes_its_trials_but_not_its_load() {
     let mut world = busy(&cluster(COMBINED, 3), 0);
-    world.go(&[Disk(0, SlowUnderLoad), Pass(180 * MIN)]);
-    assert!(removals(&world) <= 5 && world.hosts[0].removal.out_since.is_some(), "{world}");
+    world.go(&[Disk(0, SlowUnderLoad), Pass(50 * MIN)]);
+    assert!(removals(&world) == 2 && world.serves(0), "{world}");
+    assert!(matches!(withheld(&world), Some(Restraint::Budget { .. })), "{world}");
+}
+
+#[test]
+fn after_each_of_many_short_pauses_all_brokers_are_in_sync() {
+    for mut world in clusters(3) {
+        for _ in 0..6 {
+            world.go(&snapshot(20 * SEC, 90 * SEC));
+            assert!(world.is_healthy(), "{world}");
+        }
+        assert!(removals(&world) <= 2, "{world}");
+    }
 }
 
 #[test]

@@ -31,8 +31,6 @@ const LOSING: &[(&str, &str, &str)] = &[
     ("power-cut", "take-out", "lost records"),
     ("all-at-once", "all", "failed records, time without writes"),
     ("all-at-once", "take-out", "failed records, time without writes"),
-    ("hourly-snapshots", "all", "time without a replica"),
-    ("hourly-snapshots", "take-out", "time without a replica"),
 ];
 
 /// The time in which a cluster that has just healed takes the records that have waited.
