@@ -71,10 +71,11 @@ enum State {
 }
 
 impl RestartWatch {
-    /// Looks at the machine if that is due, if a JVM is new, or while files change.
-    pub(super) fn refresh(&mut self, jobs: &mut Jobs, jvms: Vec<Jvm>) {
+    /// Looks at the machine if that is due, if a JVM is new, or while files change. Also while the node `has_slow_disk`,
+    /// because the watchdog stops the broker only if it would start again.
+    pub(super) fn refresh(&mut self, jobs: &mut Jobs, jvms: Vec<Jvm>, has_slow_disk: bool) {
         let has_new_jvm = jvms.iter().any(|jvm| !self.pids.contains(&jvm.pid));
-        if self.due.is_none_or(Deadline::is_over) || has_new_jvm || self.has_changes {
+        if self.due.is_none_or(Deadline::is_over) || has_new_jvm || self.has_changes || has_slow_disk {
             self.start_look(jobs, jvms);
         }
     }
@@ -112,6 +113,7 @@ impl RestartWatch {
             results.add(Reading::RestartWarnings(warnings.collect()));
             let mut states = jvms.iter().filter_map(|jvm| verdicts.get(&jvm.role)).map(|verdict| &verdict.state);
             let has_changes = states.any(|state| matches!(state, State::Changed { .. }));
+            results.add(Reading::UnjudgedFiles(has_changes));
             results.add(JobResult::Restart(Look { has_changes }));
         });
         true

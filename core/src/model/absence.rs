@@ -116,6 +116,8 @@ pub enum Doubt {
     Controller,
     #[error("the other brokers were overloaded when it was last out")]
     Overloaded,
+    #[error("it might not start again; run kafka-node check")]
+    MayNotRestart,
 }
 
 /// Why a broker that was taken out starts again.

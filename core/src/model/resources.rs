@@ -41,6 +41,8 @@ pub struct SlowDisk {
     pub usage: ResourceUse,
     /// It bears more than each other disk of this broker.
     pub is_busiest: bool,
+    /// The files that the broker needs for its next start are known to be usable.
+    pub can_restart: bool,
 }
 
 /// Bytes a second.

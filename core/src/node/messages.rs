@@ -73,6 +73,8 @@ pub enum Reading {
     LeadsPresences(bool),
     /// Why each JVM would not start again.
     RestartWarnings(BTreeMap<Role, Shortage>),
+    /// Whether a file that a JVM reads at its start has changed, and Java has not judged it yet.
+    UnjudgedFiles(bool),
 }
 
 /// How the broker stores its records, by the settings with which it runs.

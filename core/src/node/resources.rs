@@ -104,6 +104,7 @@ impl Node {
     fn slow_disk(&self, now: Moment) -> Option<SlowDisk> {
         let findings = self.resources.findings(now, SLOW_DISK_LASTS)?;
         let path = findings.slow_directory.clone()?;
-        Some(SlowDisk { path, usage: self.resource_use(now)?, is_busiest: findings.is_busiest })
+        let can_restart = !self.has_unjudged_files && !self.restart_warnings.contains_key(&Role::Kafka);
+        Some(SlowDisk { path, usage: self.resource_use(now)?, is_busiest: findings.is_busiest, can_restart })
     }
 }

@@ -53,6 +53,7 @@ pub struct Node {
     pub(super) presence_leader: PresenceLeader,
     pub(super) damaged: DamagedDocuments,
     pub(super) restart_warnings: BTreeMap<Role, Shortage>,
+    pub(super) has_unjudged_files: bool,
     pub(super) storage: Storage,
     /// The last run of the combined JVM has only its controller, also while it stops.
     pub(super) runs_only_voter: bool,
@@ -82,6 +83,7 @@ impl Node {
             presence_leader: PresenceLeader::default(),
             damaged: DamagedDocuments::default(),
             restart_warnings: BTreeMap::new(),
+            has_unjudged_files: false,
             storage: Storage::of(config),
             runs_only_voter: past.runs_only_voter,
             reminders: Reminders::default(),
@@ -178,6 +180,7 @@ impl Node {
             Reading::SlowProbe => self.note_slow_probe(now),
             Reading::LeadsPresences(leads) => self.presence_leader.is_this_node = leads,
             Reading::RestartWarnings(warnings) => self.restart_warnings = warnings,
+            Reading::UnjudgedFiles(exist) => self.has_unjudged_files = exist,
         }
     }
 

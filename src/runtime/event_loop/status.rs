@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::jvm::children::Children;
 use crate::machine::clock::rfc3339_millis;
 use crate::membership::had_replicas;
-use crate::model::{Moment, NodeFacts, Priority, Role, UpgradeSeen};
+use crate::model::{Moment, NodeFacts, Priority, Role, Shortage, UpgradeSeen};
 use crate::report::figures::PeerFigures;
 use crate::report::status::StatusReport;
 use crate::runtime::facts::own_directories;
@@ -72,7 +72,9 @@ impl EventLoop {
     pub(super) fn refresh_facts(&mut self) {
         let main_jvm = self.main_jvm();
         self.facts.refresh(&mut self.jobs, main_jvm, Role::ALL.map(|role| self.children.pid(role)), &self.plan);
-        self.restart.refresh(&mut self.jobs, running_jvms(&self.children, &self.settings));
+        let has_slow_disk =
+            self.node.shortages(self.reporter.clock.now()).iter().any(|it| it.code == Shortage::DISK_SLOW);
+        self.restart.refresh(&mut self.jobs, running_jvms(&self.children, &self.settings), has_slow_disk);
         if let Some(watch) = &mut self.old_port {
             watch.refresh(&mut self.jobs, &self.probes.plan().config);
         }

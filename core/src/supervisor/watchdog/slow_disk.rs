@@ -6,6 +6,7 @@
 //! - The harm has lasted for [`HARM_FOR`] without a stall.
 //! - Every other node is healthy, by figures from after the harm began. So no two nodes take their brokers out.
 //! - Every other broker's disk is much faster, and some of them bear as much load.
+//! - Nothing is known that would keep the broker from starting again.
 
 use std::time::Duration;
 
@@ -273,6 +274,9 @@ impl Supervisor {
     }
 
     fn doubt_of_node(&self, now: Moment) -> Option<Doubt> {
+        if self.jvms.broker().is_removed || self.episode.as_ref().is_some_and(|it| !it.disk.can_restart) {
+            return Some(Doubt::MayNotRestart);
+        }
         if self.returns.must_catch_up() && self.episode.as_ref().is_some_and(|it| !it.was_in_sync) {
             return Some(Doubt::CatchesUp);
         }

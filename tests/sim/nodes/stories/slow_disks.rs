@@ -1,8 +1,9 @@
 //! Slow disks: when a broker is taken out and returns, and the cases in which it must stay. The first node has the trouble.
 
 use kafka_node_core::model::{
-    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, WaitReason,
+    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, Shortage, WaitReason,
 };
+use kafka_node_core::node::{Input, Reading};
 use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, MS, SEC};
@@ -267,6 +268,23 @@ fn it_stays_for_a_topic_with_one_or_two_replicas() {
             world.go(&[Disk(0, Slow)]);
             expect_stay(&mut world, Doubt::Needed(Need::Partition("few-3".to_owned())));
         }
+    }
+}
+
+#[test]
+fn it_stays_while_it_might_not_start_again() {
+    let warning = Shortage::new(Shortage::RESTART_FAILS, "Java is gone".to_owned(), "install it");
+    for mut world in clusters(3) {
+        let report = |world: &mut World, reading| world.deliver(MS, 0, Input::Reading(reading));
+        report(&mut world, Reading::UnjudgedFiles(true));
+        world.go(&[Disk(0, Slow)]);
+        expect_stay(&mut world, Doubt::MayNotRestart);
+        report(&mut world, Reading::RestartWarnings([(Role::Kafka, warning.clone())].into()));
+        world.wait(SEC);
+        report(&mut world, Reading::UnjudgedFiles(false));
+        expect_stay(&mut world, Doubt::MayNotRestart);
+        report(&mut world, Reading::RestartWarnings([].into()));
+        take_out(world);
     }
 }
 
