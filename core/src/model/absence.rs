@@ -63,6 +63,8 @@ pub enum Need {
     Unread(String),
     #[error("{0} waits to stop or restart, or has the maintenance lock")]
     Stops(NodeName),
+    #[error("a rolling restart is under way")]
+    Roll,
     #[error("a disk of {0} may soon be full")]
     Fills(NodeName),
     #[error("the watchdog is off on all nodes")]
@@ -92,6 +94,7 @@ impl Need {
             | Need::WatchdogOff
             | Need::Vote
             | Need::Stops(_)
+            | Need::Roll
             | Need::Suffers { .. } => false,
         }
     }

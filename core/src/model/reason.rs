@@ -11,8 +11,8 @@ use thiserror::Error;
 
 use super::denial::List;
 use super::{
-    BrokerId, DownKind, ExitCause, HangKind, Intervention, NodeName, Remedy, Restraint, Role, SafetyMessage, SessionId,
-    Span, WatchdogOff,
+    BrokerId, Doubt, DownKind, ExitCause, HangKind, Intervention, Need, NodeName, Remedy, Restraint, Role,
+    SafetyMessage, SessionId, Span, WatchdogOff,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -142,7 +142,7 @@ pub enum WaitReason {
         "{role} uses its former settings, because it did not start with the new ones: {cause}; correct the cause, and run kafka-node apply, or in an upgrade: kafka-node upgrade resume"
     )]
     FormerSettings { role: Role, cause: String },
-    #[error("kafka-node would {remedy}, but {why}")]
+    #[error("kafka-node would {remedy}, but {why}{}", way_out(.remedy, .why))]
     Withheld { remedy: Remedy, why: Restraint },
     #[error("{0}; kafka-node neither fences nor restarts a running JVM")]
     WatchdogOff(WatchdogOff),
@@ -343,6 +343,19 @@ fn fencing(role: &Role, session: &SessionId, error: &str, f: &mut fmt::Formatter
             "kafka-node is closing the exited broker's {session}, so that other brokers take over its partitions"
         ),
         _ => write!(f, "kafka-node cannot close the exited broker's {session} yet: {error}"),
+    }
+}
+
+/// What an operator can do for clients that wait for a slow disk.
+fn way_out(remedy: &Remedy, why: &Restraint) -> &'static str {
+    match (remedy, why) {
+        (_, Restraint::Doubt(Doubt::Needed(Need::Roll))) => {
+            "; to let it stop the broker after the current node, run kafka-node roll pause"
+        }
+        (Remedy::TakeOut { .. }, Restraint::Budget { .. }) => {
+            "; to stop this node yourself, run kafka-node can-reboot && kafka-node stop"
+        }
+        _ => "",
     }
 }
 

@@ -70,8 +70,8 @@ pub fn longest_absence(topic: &str, settings: &BTreeMap<String, String>) -> Resu
 
 /// Between two steps of a rolling restart no node has the lock, but the next one may have passed its safety check.
 pub fn need_of_roll(roll: &RollDoc, own: &NodeName) -> Option<Need> {
-    let next = roll.steps.iter().find(|it| it.node != own.as_str() && it.state == StepState::Waiting)?;
-    (roll.state == RollState::Running).then(|| Need::Stops(NodeName::new(next.node.clone())))
+    let has_next = roll.steps.iter().any(|it| it.node != own.as_str() && it.state == StepState::Waiting);
+    (roll.state == RollState::Running && has_next).then_some(Need::Roll)
 }
 
 /// Whether the quorum needs the controller that stops with this node's broker.
@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn a_rolling_restart_needs_the_broker_until_the_other_nodes_are_done() {
         let [own, other] = ["n1", "n2"].map(NodeName::new);
-        let mut roll = RollDoc::plan("1", RollVerb::Restart, "root", "", "", vec![other.clone(), own.clone()]);
-        assert_eq!(need_of_roll(&roll, &own), Some(Need::Stops(other)));
+        let mut roll = RollDoc::plan("1", RollVerb::Restart, "root", "", "", vec![other, own.clone()]);
+        assert_eq!(need_of_roll(&roll, &own), Some(Need::Roll));
         assert_eq!(
             need_of_roll(&RollDoc { state: RollState::Paused { by: "root".into() }, ..roll.clone() }, &own),
             None

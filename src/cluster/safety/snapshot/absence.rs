@@ -38,15 +38,15 @@ pub(crate) async fn check_absence(config: &Config, store: &Store, limit: Duratio
     };
     let presences = async {
         let shared = store.glance(&[LOCK, ROLL, WATCHDOG], limit / 2).await;
+        // No node follows a damaged document. The roll comes before its lock, because an operator can pause it.
+        let roll = shared.parsed(ROLL, RollDoc::parse_optional).unwrap_or_default();
+        if let Some(need) = roll.and_then(|roll| need_of_roll(&roll, &own.name)) {
+            return Err(need);
+        }
         let lock = shared.parsed(LOCK, LockDoc::parse).map_err(|error| Need::Unread(error.to_string()))?;
         // The holder may have passed its safety check, and stop at any moment.
         if let Some(holder) = lock.holders.into_iter().find(|it| it.node != own.name.as_str()) {
             return Err(Need::Stops(NodeName::new(holder.node)));
-        }
-        // No node follows a damaged document.
-        let roll = shared.parsed(ROLL, RollDoc::parse_optional).unwrap_or_default();
-        if let Some(need) = roll.and_then(|roll| need_of_roll(&roll, &own.name)) {
-            return Err(need);
         }
         // The supervisor learns of the switch only by an exchange that needs a write.
         if shared.watchdog_off().is_ok_and(|off| off.is_some()) {

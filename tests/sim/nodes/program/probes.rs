@@ -287,7 +287,7 @@ impl World {
         let holder = self.documents.lock.holders.iter().find(|it| it.node != own.as_str());
         let of_lock = holder.map(|holder| Need::Stops(NodeName::new(holder.node.clone())));
         let of_roll = self.documents.roll.as_ref().and_then(|roll: &RollDoc| need_of_roll(roll, &own));
-        if let Some(need) = of_quorum.or(of_lock).or(of_roll) {
+        if let Some(need) = of_quorum.or(of_roll).or(of_lock) {
             return need.into();
         }
         let presences = Vec::from_iter(self.all().filter_map(|other| self.online(other)));

@@ -1,7 +1,8 @@
 //! Slow disks: when a broker is taken out and returns, and the cases in which it must stay. The first node has the trouble.
 
 use kafka_node_core::model::{
-    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, Shortage, WaitReason,
+    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, RollVerb, Shortage,
+    WaitReason,
 };
 use kafka_node_core::node::{Input, Reading};
 use kafka_node_core::supervisor::Event;
@@ -325,6 +326,23 @@ fn the_broker_returns_and_stays_while_another_node_waits_to_stop() {
         world.go(&[Step::Reboot(1), Pass(5 * MIN)]);
         assert_eq!(returns(&world), [ReturnCause::Needed(Need::Stops(name(1)))], "{world}");
         assert!(world.serves(0) && world.serves(1) && removals(&world) == 1, "{world}");
+    }
+}
+
+#[test]
+fn during_a_rolling_restart_why_names_the_command_that_lets_the_broker_stop() {
+    for mut world in clusters(3) {
+        // The first node has its turn first.
+        world.go(&[Step::Roll(RollVerb::Restart), Pass(40 * SEC), Disk(0, Slow), Pass(25 * SEC)]);
+        let mut reasons = world.view(0).expect("a supervisor").waiting_for.into_iter();
+        assert!(reasons.any(|it| it.reason.to_string().ends_with("run kafka-node roll pause")), "{world}");
+        assert_eq!(removals(&world), 0, "{world}");
+        world.documents.roll = world.documents.roll.as_ref().map(|roll| roll.pause("root").expect("a running roll"));
+        world.wait(2 * MIN);
+        assert!(world.hosts[0].removal.out_since.is_some(), "{world}");
+        world.documents.roll = world.documents.roll.as_ref().map(|roll| roll.resume().expect("a paused roll"));
+        world.wait(20 * SEC);
+        assert_eq!(returns(&world), [ReturnCause::Needed(Need::Roll)], "{world}");
     }
 }
 
