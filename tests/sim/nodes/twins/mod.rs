@@ -26,9 +26,11 @@ use super::world::World;
 /// Where kafka-node is known to be worse than its twin: the family, the action that the twin lacks, and in what. Each is
 /// a fault, and its correction removes it here.
 const LOSING: &[(&str, &str, &str)] = &[
+    // The price of a take-out in `docs/reference/watchdog.md`: a second fault meets two replicas, not three.
     ("slow-disk", "all", "harm to served clients"),
     ("slow-disk", "take-out", "harm to served clients, time without writes"),
     ("power-cut", "take-out", "lost records"),
+    // The same price, and producers at full speed fill the disks sooner.
     ("all-at-once", "all", "failed records, time without writes"),
     ("all-at-once", "take-out", "failed records, time without writes"),
 ];
