@@ -35,7 +35,7 @@ impl LossKind {
                 "the broker started without its records, because an operator overrode the guard; other replicas \
                  truncate theirs if it becomes the leader"
             }
-            LossKind::Unwritten => "a power cut or a reset has hit all in-sync replicas",
+            LossKind::Unwritten => "a power cut or a reset may have hit all in-sync replicas",
         }
     }
 
