@@ -4,7 +4,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -46,7 +46,7 @@ impl WriterChild {
                     results.flush();
                 }
             }
-            let _ = child.kill();
+            // A kill would lose the error of a sync that is under way.
             let _ = child.wait();
         });
         Ok(WriterChild { connection, end })
@@ -59,6 +59,8 @@ impl WriterChild {
     }
 
     fn disconnect(&self) {
+        // Without this line, the child takes the supervisor for dead.
+        let _ = (&self.connection).write_all(b"\n");
         let _ = self.connection.shutdown(Shutdown::Both);
     }
 }

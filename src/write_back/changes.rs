@@ -8,13 +8,13 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
 
 use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
-use crate::machine::disk_child::wait_for_input;
 
 /// Both grow while no client writes. Kafka syncs the first itself, and the second is worthless after a minute.
 const IGNORED_TOPICS: [&str; 2] = ["__cluster_metadata", PRESENCE_TOPIC];
@@ -63,21 +63,18 @@ impl Changes {
     /// Call it before the partition is synced, so that no append is missed.
     pub(super) fn watch(&mut self, name: &str) {
         let path = self.log_dir.join(name);
-        let events = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_MOVE_SELF | AddWatchFlags::IN_ONESHOT;
-        if let Some(watch) = self.add_watch(&path, events) {
+        // A deleted segment keeps its space until the writer has closed it.
+        let events = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE_SELF;
+        if let Some(watch) = self.add_watch(&path, events | AddWatchFlags::IN_ONESHOT) {
             self.watches.insert(watch, name.to_owned());
         } else if path.exists() {
             self.unwatched.insert(name.to_owned());
         }
     }
 
-    /// Blocks until something may have changed. Returns `false` at once if no event would tell.
-    pub(super) fn wait(&self) -> bool {
-        match &self.inotify {
-            Some(inotify) if self.is_listed => wait_for_input(inotify),
-            _ => return false,
-        }
-        true
+    /// It has input when something may have changed. `None` if no event would tell.
+    pub(super) fn events(&self) -> Option<BorrowedFd<'_>> {
+        if self.is_listed { self.inotify.as_ref().map(AsFd::as_fd) } else { None }
     }
 
     fn list(&mut self) -> io::Result<()> {
@@ -133,7 +130,7 @@ mod tests {
         fs::write(dir.path().join("notes-1"), "").unwrap();
         assert_eq!(round(&mut changes), "");
         append(dir.path(), &["a-1", "b-0"]);
-        assert!(changes.wait());
+        assert!(changes.events().is_some());
         assert_eq!(round(&mut changes), "a-1 b-0");
         assert_eq!(round(&mut changes), "");
     }

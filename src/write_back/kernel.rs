@@ -1,14 +1,16 @@
-//! What Linux tells about its page cache and its write-back.
+//! What Linux tells about its page cache, its write-back and its locks.
 //!
-//! Effects: reads `/proc/sys` and `/sys`.
+//! Effects: reads `/proc/sys` and `/sys`; opens the lock file of a log directory.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs;
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc::{F_UNLCK, F_WRLCK, flock};
 use nix::sys::stat::{major, minor};
 
 use crate::machine::proc::boot_id;
@@ -38,11 +40,12 @@ pub(super) fn watches() -> usize {
     setting("fs/inotify/max_user_watches").unwrap_or_default() as usize / 8 * 7
 }
 
-/// Before Linux 4.4, `syncfs` discards the write errors of all files, so that Kafka would never see one.
-pub(super) fn syncfs_keeps_errors() -> bool {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let numbers = Vec::from_iter(release.split(['.', '-']).take(2).map_while(|it| it.trim().parse::<u32>().ok()));
-    numbers[..] >= [4, 4][..]
+/// Whether a broker runs in `log_dir`, by the lock that Kafka holds there. `None` if that cannot be seen.
+pub(super) fn is_locked(log_dir: &Path) -> Option<bool> {
+    let file = File::open(log_dir.join(".lock")).ok()?;
+    let mut lock = flock { l_type: F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+    fcntl(&file, FcntlArg::F_GETLK(&mut lock)).ok()?;
+    Some(i32::from(lock.l_type) != F_UNLCK)
 }
 
 fn setting(name: &str) -> Option<u32> {

@@ -1,12 +1,15 @@
-//! Syncs the new records of one partition. Kafka rebuilds the indexes and the epochs from them after a power cut.
+//! Finds the files of one partition that have new records. Kafka rebuilds the indexes and the epochs from them after a
+//! power cut.
 //!
-//! Effects: lists the directory, and syncs files in it.
+//! Effects: lists the directory, and opens files in it.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::start_guard::segments::{Segment, segments};
@@ -16,39 +19,63 @@ const OLD: Duration = Duration::from_secs(3600);
 /// The time of a file is coarser than the clock.
 const TICK: Duration = Duration::from_millis(20);
 
+/// The files that need a sync: segments, and after a roll their directory.
+pub(super) type Unsynced = Vec<Arc<File>>;
+
+pub(super) struct Partition {
+    end: End,
+    /// The last segment, once it was synced. Before Linux 6.12, each close of a file frees the space that XFS has
+    /// preallocated behind it, so the segment would get an extent for each sync.
+    open: Option<Arc<File>>,
+}
+
 /// The end of a partition's log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct End {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct End {
     /// The first offset of the last segment.
     segment: i64,
+    /// A truncation can replace a segment by one with the same name.
+    inode: u64,
     length: u64,
     modified: SystemTime,
     /// A further append would change `modified`. With `log.preallocate` it changes nothing else.
     is_settled: bool,
 }
 
-/// Syncs what was appended after `synced`, and returns the end that is now on the disk; `None` without a segment.
-pub(super) fn sync(directory: &Path, synced: Option<&End>) -> io::Result<Option<End>> {
-    let segments = unless_gone(segments(directory))?.unwrap_or_default();
-    let Some(last) = segments.last() else { return Ok(None) };
-    let Some(file) = unless_gone(fs::metadata(&last.path))? else { return Ok(None) };
-    let modified = file.modified()?;
-    let is_settled = modified.elapsed().is_ok_and(|age| age > TICK);
-    let end = End { segment: last.first_offset, length: file.len(), modified, is_settled };
-    let has_news = match synced {
-        Some(synced) => *synced != end || !synced.is_settled,
-        None if segments.len() == 1 && end.length == 0 => return Ok(None),
-        None => end.modified.elapsed().unwrap_or_default() < OLD,
-    };
-    if has_news {
-        for segment in unsynced(&segments, synced.map(|it| it.segment)) {
-            unless_gone(File::open(&segment.path).and_then(|file| file.sync_data()))?;
+impl Partition {
+    /// The partition as it is now, or `None` without a record, and what has changed since it was `synced`.
+    pub(super) fn look(directory: &Path, synced: Option<Partition>) -> io::Result<(Option<Partition>, Unsynced)> {
+        let segments = unless_gone(segments(directory))?.unwrap_or_default();
+        let Some(last) = segments.last() else { return Ok((None, Vec::new())) };
+        let Some(file) = unless_gone(fs::metadata(&last.path))? else { return Ok((None, Vec::new())) };
+        let modified = file.modified()?;
+        let is_settled = modified.elapsed().is_ok_and(|age| age > TICK);
+        let end = End { segment: last.first_offset, inode: file.ino(), length: file.len(), modified, is_settled };
+        let before = synced.as_ref().map(|it| it.end);
+        let open = synced.and_then(|it| it.open);
+        let has_news = match before {
+            Some(before) => before != end || !before.is_settled,
+            None if segments.len() == 1 && end.length == 0 => return Ok((None, Vec::new())),
+            None => end.modified.elapsed().unwrap_or_default() < OLD,
+        };
+        if !has_news {
+            return Ok((Some(Partition { end, open }), Vec::new()));
         }
-        if synced.is_none_or(|synced| synced.segment != end.segment) {
-            unless_gone(File::open(directory).and_then(|names| names.sync_all()))?;
+        let is_same_segment = before.is_some_and(|it| (it.segment, it.inode) == (end.segment, end.inode));
+        if is_same_segment && let Some(file) = open {
+            return Ok((Some(Partition { end, open: Some(file.clone()) }), vec![file]));
         }
+        let mut files = Unsynced::new();
+        let mut open = None;
+        for segment in unsynced(&segments, before.map(|it| it.segment)) {
+            open = unless_gone(File::open(&segment.path))?.map(Arc::new);
+            files.extend(open.clone());
+        }
+        if !is_same_segment {
+            files.extend(unless_gone(File::open(directory))?.map(Arc::new));
+        }
+        Ok((Some(Partition { end, open }), files))
     }
-    Ok(Some(end))
 }
 
 /// Kafka syncs a full segment itself, but only after it has begun the next. A truncation makes an earlier one the last.
@@ -85,8 +112,9 @@ mod tests {
         for name in ["00.log", "17.log", "17.index", "20.log.deleted", "dump.log"] {
             fs::write(dir.path().join(name), "record").unwrap();
         }
-        let end = sync(dir.path(), None).unwrap().unwrap();
-        assert_eq!(end.segment, 17);
-        assert_eq!(sync(&dir.path().join("gone-0"), Some(&end)).unwrap(), None);
+        let (partition, files) = Partition::look(dir.path(), None).unwrap();
+        assert_eq!((partition.as_ref().unwrap().end.segment, files.len()), (17, 3));
+        let (partition, files) = Partition::look(&dir.path().join("gone-0"), partition).unwrap();
+        assert!(partition.is_none() && files.is_empty());
     }
 }

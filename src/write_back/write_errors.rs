@@ -1,25 +1,18 @@
-//! The file in `state_dir` with the write errors that the syncs have met. Before Linux 4.13 such an error reaches only one
-//! process, so it must outlast that. It ends with the page cache, which still has the records that the disk lacks.
+//! The file in `state_dir` with the write errors that the syncs have met. Linux reports such an error only once, so it
+//! must outlast the process. It ends with the page cache, which still has the records that the disk lacks.
 //!
-//! Effects: reads and writes that file; through `kernel`, reads `/sys`. All functions block.
-
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+//! Effects: through `state_file`, reads and writes that file; through `kernel`, reads `/sys`. All functions block.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
-use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use crate::logs::lock;
-use crate::machine::atomic_write::{Durability, write_whole};
-
-use super::kernel;
+use super::{kernel, state_file};
 
 const FILE: &str = "write-errors";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct WriteError {
     page_cache: String,
     text: String,
@@ -36,28 +29,31 @@ pub(super) fn earlier(state_dir: &Path, log_dir: &str) -> Option<String> {
     None
 }
 
+/// Whether `log_dir` had an error while it had this page cache.
+pub(super) fn has_met(state_dir: &Path, log_dir: &str, page_cache: &str) -> bool {
+    read(state_dir).get(log_dir).is_some_and(|error| error.page_cache == page_cache)
+}
+
 pub(super) fn note(state_dir: &Path, log_dir: &str, text: &str) {
     let error = WriteError { page_cache: kernel::page_cache(Path::new(log_dir)), text: text.to_owned() };
     change(state_dir, |all| drop(all.insert(log_dir.to_owned(), error)));
 }
 
 fn change(state_dir: &Path, edit: impl FnOnce(&mut BTreeMap<String, WriteError>)) {
-    static WRITER: Mutex<()> = Mutex::new(());
-    let _writer = lock(&WRITER);
-    let mut all = read(state_dir);
-    edit(&mut all);
     // Without the file, the warning lasts until the next reload.
-    let _ =
-        write_whole(&state_dir.join(FILE), &serde_json::to_vec(&all).unwrap_or_default(), 0o640, Durability::Process);
+    state_file::change(&state_dir.join(FILE), edit);
 }
 
 /// By log directory.
 fn read(state_dir: &Path) -> BTreeMap<String, WriteError> {
-    serde_json::from_slice(&fs::read(state_dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
+    state_file::read(&state_dir.join(FILE))
 }
 
 #[cfg(test)]
+#[allow(clippy::disallowed_methods)] // the tests edit the file
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

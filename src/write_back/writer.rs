@@ -1,33 +1,42 @@
 //! The child process that writes the records back. It reads one [`Order`] from stdin, prints the [`Progress`] of each log
-//! directory, and exits at the end of stdin.
+//! directory, and exits after the next line or the end of stdin. It never abandons a sync, whose error would be lost.
 //!
-//! Effects: threads, the clock, stdin and stdout; through `changes`, `partition` and `mark`, the log directories;
-//! through `write_errors`, a file in `state_dir`.
+//! Effects: threads, the clock, stdin and stdout; through `backlog` and `mark`, the log directories; through
+//! `write_errors` and `last_run`, files in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
 use nix::errno::Errno;
-use nix::unistd::syncfs;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
-use crate::machine::background::Worker;
 use crate::machine::clock::{Clock, unix_millis};
 use crate::machine::deadline::Deadline;
 use crate::machine::disk_child::{Polled, send};
 use crate::machine::processes::set_own_name;
+use crate::start_guard::disks::CLEAN_STOP;
 
-use super::changes::Changes;
-use super::pace::{BATCH, LONGEST_ROUND, Pace};
-use super::partition::{self, End};
+use super::backlog::{Backlog, Time};
+use super::pace::{self, Pace};
+use super::partition::Unsynced;
 use super::risk::Progress;
-use super::{kernel, mark, write_errors};
+use super::{kernel, last_run, mark, write_errors};
+
+/// For the syncs after a broker's unclean exit, which are outside of the budget. The supervisor waits a second.
+const LAST_SYNCS_WITHIN: Duration = Duration::from_millis(700);
+/// A broker that was killed together with the supervisor needs some time to exit.
+const BROKER_EXITS_WITHIN: Duration = Duration::from_secs(2);
+const POLL_FOR_EXIT: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Order {
@@ -36,172 +45,244 @@ pub(crate) struct Order {
     pub state_dir: PathBuf,
 }
 
+/// Tells the writers that the order has ended.
+struct End {
+    /// It has input from then on.
+    signal: UnixStream,
+    has_lost_supervisor: AtomicBool,
+}
+
 /// The writer of one log directory.
-struct Writer {
-    log_dir: String,
-    state_dir: PathBuf,
-    period: Duration,
-    most_watches: usize,
-    may_sync_whole: bool,
+struct Writer<'a> {
+    order: &'a Order,
+    log_dir: &'a str,
+    end: &'a End,
     clock: Clock,
     pace: Pace,
-    workers: [Worker; BATCH],
-    /// By the name of the partition.
-    synced: BTreeMap<String, End>,
     /// The last report was [`Progress::Complete`].
     is_complete: bool,
+    /// Records were synced that the mark does not cover.
+    is_mark_due: bool,
 }
 
-enum Failure {
-    /// With the name of the partition.
-    Write(String, io::Error),
-    Other(io::Error),
-}
-
-impl Failure {
-    fn of_sync(partition: &str, error: io::Error) -> Failure {
-        match error.raw_os_error().map(Errno::from_raw) {
-            Some(Errno::EIO | Errno::ENOSPC) => Failure::Write(partition.to_owned(), error),
-            _ => Failure::Other(error),
-        }
-    }
+/// Why no further round follows at once.
+enum Stop {
+    Ended,
+    /// It is in `write_errors`.
+    WriteError(String),
+    Failed(io::Error),
 }
 
 /// The main function of the child.
 pub(crate) fn serve() {
     set_own_name(c"kafka-node-sync");
+    // The broker has the same hard limit, and opens more files for each partition.
+    let _ = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     let mut lines = BufReader::new(Polled(io::stdin())).lines().map_while(Result::ok);
-    let Some(Order { period, log_dirs, state_dir }) = lines.next().and_then(|line| serde_json::from_str(&line).ok())
-    else {
-        return;
-    };
-    let most_watches = kernel::watches() / log_dirs.len().max(1);
-    for log_dir in log_dirs {
-        let writer = Writer {
-            log_dir,
-            state_dir: state_dir.clone(),
-            period,
-            most_watches,
-            may_sync_whole: kernel::syncfs_keeps_errors(),
-            clock: Clock::start(),
-            pace: Pace::default(),
-            workers: Default::default(),
-            synced: BTreeMap::new(),
-            is_complete: false,
+    let Some(order) = lines.next().and_then(|line| serde_json::from_str::<Order>(&line).ok()) else { return };
+    let Ok((running, signal)) = UnixStream::pair() else { return };
+    let end = End { signal, has_lost_supervisor: AtomicBool::new(false) };
+    thread::scope(|scope| {
+        let start = |log_dir: &String| {
+            let (order, end, log_dir) = (&order, &end, log_dir.clone());
+            thread::Builder::new().spawn_scoped(scope, move || Writer::new(order, &log_dir, end).run()).is_ok()
         };
-        if thread::Builder::new().spawn(move || writer.run()).is_err() {
-            return; // the supervisor starts another child
+        // If a thread is missing, the supervisor starts another child.
+        if order.log_dirs.iter().all(start) {
+            end.has_lost_supervisor.store(lines.next().is_none(), Ordering::SeqCst);
         }
-    }
-    lines.for_each(drop);
+        drop(running);
+    });
 }
 
-impl Writer {
+impl<'a> Writer<'a> {
+    fn new(order: &'a Order, log_dir: &'a str, end: &'a End) -> Writer<'a> {
+        let clock = Clock::start();
+        Writer { order, log_dir, end, clock, pace: Pace::default(), is_complete: false, is_mark_due: false }
+    }
+
     fn run(mut self) {
-        if let Some(text) = write_errors::earlier(&self.state_dir, &self.log_dir) {
-            return self.report(Progress::WriteError(text));
-        }
         loop {
-            let mut changes = Changes::new(Path::new(&self.log_dir), self.most_watches);
-            let error = loop {
-                if let Err(error) = self.round(&mut changes) {
-                    break error;
-                }
-            };
-            drop(changes);
-            match error {
-                Failure::Write(partition, error) => {
-                    let text = format!("{partition}: {error}");
-                    // The supervisor ends this process after the report.
-                    write_errors::note(&self.state_dir, &self.log_dir, &text);
-                    return self.report(Progress::WriteError(text));
-                }
-                Failure::Other(error) => self.report(Progress::Failed(error.to_string())),
+            match self.follow() {
+                Ok(()) | Err(Stop::Ended) => return,
+                Err(Stop::WriteError(text)) => return self.report(Progress::WriteError(text)),
+                Err(Stop::Failed(error)) => self.report(Progress::Failed(error.to_string())),
             }
-            sleep(self.pace.after_failure());
+            if self.end.sleep(self.pace.after_failure()).is_err() {
+                return;
+            }
         }
     }
 
-    /// Syncs all that has changed, and waits until the next round is due.
-    fn round(&mut self, changes: &mut Changes) -> Result<(), Failure> {
-        let began = self.clock.now();
-        let millis = unix_millis().unsigned_abs();
-        let changed = changes.take().map_err(Failure::Other)?;
-        if changed.is_empty() {
+    /// No segment is open after it.
+    fn follow(&mut self) -> Result<(), Stop> {
+        self.check_errors()?;
+        let mut backlog = Backlog::new(Path::new(self.log_dir), kernel::watches() / self.order.log_dirs.len());
+        loop {
+            match self.round(&mut backlog) {
+                Ok(()) => {}
+                Err(Stop::Ended) => return self.finish(&mut backlog),
+                Err(stop) => return Err(stop),
+            }
+        }
+    }
+
+    /// Syncs what the budget allows, and waits until the next round is due.
+    fn round(&mut self, backlog: &mut Backlog) -> Result<(), Stop> {
+        let period = self.order.period;
+        let began = self.now();
+        backlog.look(began).map_err(Stop::Failed)?;
+        if backlog.is_empty() {
             if !self.is_complete {
                 self.report(Progress::Complete);
             }
-            if !changes.wait() {
-                sleep(self.period);
-            }
+            let Some(events) = backlog.changes.events() else { return self.end.sleep(period) };
+            self.end.wait(Some(events), PollTimeout::NONE)?;
+            backlog.note_idle_until(self.clock.now());
             return Ok(());
         }
         if self.is_complete {
             self.report(Progress::Behind(Duration::ZERO));
         }
-        let deadline = Deadline::after(LONGEST_ROUND);
-        let mut has_news = false;
+        let mut syncs = 0;
         let mut pause = Duration::ZERO;
-        let mut batches = changed.chunks(BATCH);
-        while let Some(batch) = batches.next() {
-            sleep(pause);
+        for _ in 0..pace::batches_in(period) {
+            self.end.sleep(pause)?;
             let batch_began = self.clock.now();
-            batch.iter().for_each(|name| changes.watch(name));
-            let has_synced = self.sync(batch, deadline)?;
-            has_news |= has_synced;
-            let now = self.clock.now();
-            pause = self.pace.after_batch(batch_began, now);
-            let left = u32::try_from(batches.len()).unwrap_or(u32::MAX);
-            if has_synced && self.may_sync_whole && self.pace.prefers_whole(now, now.since(batch_began), left) {
-                batches.by_ref().flatten().for_each(|name| changes.watch(name));
-                pause = self.sync_whole(deadline)?;
+            syncs += self.sync_batch(backlog)?;
+            pause = self.pace.after_batch(batch_began, self.clock.now());
+            if backlog.is_empty() {
+                break;
             }
         }
-        if has_news {
-            // An older mark is still true.
-            let _ = mark::write(Path::new(&self.log_dir), millis);
+        syncs += self.move_mark(backlog)?;
+        let now = self.clock.now();
+        let took = now.since(began.moment);
+        if backlog.is_empty() {
+            self.report(Progress::Behind(took));
+        } else {
+            self.report(Progress::OverBudget(backlog.synced_before().map(|it| now.since(it.moment))));
         }
-        let took = self.clock.now().since(began);
-        self.report(Progress::Behind(took));
-        sleep(pause.max(self.pace.after_round(took, self.period)));
+        self.end.sleep(pause.max(self.pace.after_round(took, period, syncs)))
+    }
+
+    /// After an unclean exit of the broker, syncs its last records, so that a reboot does not count as a power cut.
+    fn finish(&mut self, backlog: &mut Backlog) -> Result<(), Stop> {
+        let log_dir = Path::new(self.log_dir);
+        // Read before the lock is, it cannot be a run that began later.
+        let run = last_run::id(&self.order.state_dir);
+        if !self.has_broker_exited() || log_dir.join(CLEAN_STOP).exists() {
+            return Ok(());
+        }
+        let deadline = Deadline::after(LAST_SYNCS_WITHIN);
+        backlog.look(self.now()).map_err(Stop::Failed)?;
+        while !backlog.is_empty() && !deadline.is_over() {
+            self.sync_batch(backlog)?;
+        }
+        self.move_mark(backlog)?;
+        if backlog.is_empty() {
+            last_run::note_synced(&self.order.state_dir, log_dir, run);
+        }
         Ok(())
     }
 
-    /// Returns whether one of the partitions had changed.
-    fn sync(&mut self, batch: &[String], deadline: Deadline) -> Result<bool, Failure> {
-        let mut results = Vec::new();
-        for (name, worker) in batch.iter().zip(&mut self.workers) {
-            let directory = Path::new(&self.log_dir).join(name);
-            let synced = self.synced.get(name).cloned();
-            results.push((name, worker.spawn(move || partition::sync(&directory, synced.as_ref()))));
+    fn has_broker_exited(&self) -> bool {
+        let may_be_exiting = self.end.has_lost_supervisor.load(Ordering::SeqCst);
+        let deadline = Deadline::after(BROKER_EXITS_WITHIN);
+        loop {
+            match kernel::is_locked(Path::new(self.log_dir)) {
+                Some(true) if may_be_exiting && !deadline.is_over() => sleep(POLL_FOR_EXIT),
+                Some(true) | None => return false,
+                Some(false) => return true,
+            }
         }
-        let mut has_news = false;
-        for (name, result) in results {
-            let end = result.wait(deadline).unwrap_or_else(too_busy);
-            let end = end.map_err(|error| Failure::of_sync(name, error))?;
-            has_news |= self.synced.remove(name) != end;
-            self.synced.extend(end.map(|end| (name.clone(), end)));
-        }
-        Ok(has_news)
     }
 
-    /// Returns the pause after it.
-    fn sync_whole(&mut self, deadline: Deadline) -> Result<Duration, Failure> {
-        let began = self.clock.now();
-        let log_dir = self.log_dir.clone();
-        let result = self.workers[0].spawn(move || Ok(syncfs(File::open(log_dir)?)?));
-        let result = result.wait(deadline).unwrap_or_else(too_busy);
-        let pause = self.pace.after_whole(began, self.clock.now());
-        // Kafka still learns of an error in its own files, and this one may be about another program's.
-        result.map(|()| pause).map_err(Failure::Other)
+    /// Returns the number of partitions.
+    fn sync_batch(&mut self, backlog: &mut Backlog) -> Result<usize, Stop> {
+        let batch = backlog.next_batch().map_err(Stop::Failed)?;
+        let results = thread::scope(|scope| {
+            let threads = batch.iter().map(|(_, files)| thread::Builder::new().spawn_scoped(scope, || sync(files)));
+            let join = |thread: io::Result<thread::ScopedJoinHandle<'_, _>>| {
+                thread?.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))
+            };
+            Vec::from_iter(Vec::from_iter(threads).into_iter().map(join))
+        });
+        self.judge(batch.iter().map(|(name, _)| name.as_str()).zip(results))?;
+        self.is_mark_due |= !batch.is_empty();
+        Ok(batch.len())
+    }
+
+    /// Of the `results` by partition, a write error counts before any other failure.
+    fn judge<'n>(&self, results: impl Iterator<Item = (&'n str, io::Result<()>)>) -> Result<(), Stop> {
+        let mut outcome = Ok(());
+        for (partition, result) in results {
+            let Err(error) = result else { continue };
+            if let Some(Errno::EIO | Errno::ENOSPC | Errno::EDQUOT) = error.raw_os_error().map(Errno::from_raw) {
+                let text = format!("{partition}: {error}");
+                write_errors::note(&self.order.state_dir, self.log_dir, &text);
+                return Err(Stop::WriteError(text));
+            }
+            outcome = Err(Stop::Failed(error));
+        }
+        outcome
+    }
+
+    /// Returns the number of syncs that this took.
+    fn move_mark(&mut self, backlog: &Backlog) -> Result<usize, Stop> {
+        // The last sync of an earlier child may have failed after this child began.
+        self.check_errors()?;
+        let (true, Some(time)) = (self.is_mark_due, backlog.synced_before()) else { return Ok(0) };
+        // An older mark is still true.
+        let _ = mark::write(Path::new(self.log_dir), time.millis);
+        self.is_mark_due = !backlog.is_empty();
+        Ok(1)
+    }
+
+    fn check_errors(&self) -> Result<(), Stop> {
+        write_errors::earlier(&self.order.state_dir, self.log_dir).map_or(Ok(()), |text| Err(Stop::WriteError(text)))
+    }
+
+    fn now(&self) -> Time {
+        Time { moment: self.clock.now(), millis: unix_millis().unsigned_abs() }
     }
 
     fn report(&mut self, progress: Progress) {
         self.is_complete = progress == Progress::Complete;
-        let _ = send(&mut io::stdout().lock(), &(&self.log_dir, progress));
+        let _ = send(&mut io::stdout().lock(), &(self.log_dir, progress));
     }
 }
 
-fn too_busy<T>() -> io::Result<T> {
-    Err(io::Error::other("its disk is too busy"))
+impl End {
+    fn sleep(&self, time: Duration) -> Result<(), Stop> {
+        self.wait(None, PollTimeout::try_from(time).unwrap_or(PollTimeout::MAX))
+    }
+
+    /// Blocks until there are `events`, the `limit` is over, or the order has ended.
+    fn wait(&self, events: Option<BorrowedFd<'_>>, limit: PollTimeout) -> Result<(), Stop> {
+        let all = [Some(self.signal.as_fd()), events].into_iter().flatten();
+        let mut all = Vec::from_iter(all.map(|it| PollFd::new(it, PollFlags::POLLIN)));
+        let _ = poll(&mut all, limit);
+        if all[0].any() == Some(true) { Err(Stop::Ended) } else { Ok(()) }
+    }
+}
+
+fn sync(files: &Unsynced) -> io::Result<()> {
+    files.iter().try_for_each(|file| File::sync_data(file))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_failure_in_its_batch_hides_no_write_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let order = Order { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
+        let end = End { signal: UnixStream::pair().unwrap().0, has_lost_supervisor: AtomicBool::new(false) };
+        let results = [("a-0", Errno::EAGAIN), ("a-1", Errno::EIO), ("a-2", Errno::EAGAIN)];
+        let outcome = Writer::new(&order, "/a", &end).judge(results.into_iter().map(|it| (it.0, Err(it.1.into()))));
+        assert!(matches!(outcome, Err(Stop::WriteError(text)) if text.starts_with("a-1")));
+        assert!(Writer::new(&order, "/a", &end).check_errors().is_err());
+    }
 }

@@ -268,8 +268,8 @@ impl Automatic {
                 name: "write-back",
                 trigger: "the broker has appended records",
                 effect: "syncs them to their disk",
-                worst_case: "the disk gets many more small writes",
-                budget: Budget::Own("a third of the disk's time"),
+                worst_case: "the disk gets up to 100 more small writes a second",
+                budget: Budget::Own("32 syncs a second in each log directory, and a third of the disk's time"),
                 switch: Switch::Key("[disks] write_back"),
             },
             Automatic::RestoreMinInsync => Description {

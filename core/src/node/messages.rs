@@ -112,7 +112,7 @@ pub enum Job {
     /// Read the counters of the machine and of these JVMs. With `details.looks`, first look at the threads for a second.
     Sample { jvms: Vec<RunningJvm>, details: Details },
     /// Store that the broker is ready, and that a power cut can take records from these directories.
-    NoteReady { at_risk: Vec<PathBuf> },
+    NoteReady { at_risk: Vec<PathBuf>, is_left_to_linux: bool },
     /// Find out what the other replicas did during this node's power cut.
     ReadAftermath,
     /// Store that the last power cut was judged.

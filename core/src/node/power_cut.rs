@@ -75,7 +75,8 @@ impl Node {
         }
         if self.power_cut.run.replace(run) != Some(run) {
             let at_risk = if self.storage.mode == Mode::Always { Vec::new() } else { self.storage.log_dirs.clone() };
-            self.run(Job::NoteReady { at_risk });
+            let is_left_to_linux = !matches!(self.write_back_mode(), Mode::Every(_));
+            self.run(Job::NoteReady { at_risk, is_left_to_linux });
         } else if self.power_cut.gap.is_some() && self.power_cut.inquiry.is_some_and(|it| it.due <= now) {
             self.run(Job::ReadAftermath);
         }

@@ -50,7 +50,7 @@ impl WriteBack {
         self.writers += 1;
         self.has_exited = false;
         self.order = wanted.map(|order| WriterOrder { number: self.writers, ..order });
-        self.risk.begin(now, self.order.as_ref().map_or(&[], |order| &order.log_dirs));
+        self.risk.change_writer(now);
         Some(Output::Writer(self.order.clone()))
     }
 
@@ -75,20 +75,25 @@ impl Node {
         Some(self.write_back.risk.figures(now, self.write_back.mode?, of_linux))
     }
 
+    pub(super) fn write_back_mode(&self) -> Mode {
+        match self.storage.mode {
+            Mode::Every(_) if !self.supervisor.acts(Automatic::WriteBack) => Mode::Off,
+            mode => mode,
+        }
+    }
+
     pub(super) fn follow_write_back(&mut self, now: Moment) {
         let has_broker = self.supervisor.has_process(Role::Kafka) && !self.runs_only_voter;
-        let mode = match self.storage.mode {
-            _ if !has_broker => None,
-            Mode::Every(_) if !self.supervisor.acts(Automatic::WriteBack) => Some(Mode::Off),
-            mode => Some(mode),
-        };
+        let mode = has_broker.then(|| self.write_back_mode());
         let has_slow_disk = self.resources.shortages(now).iter().any(|it| it.code == Shortage::DISK_SLOW);
         let write_back = &mut self.write_back;
         write_back.mode = mode;
 
         let used = if has_broker { &self.storage.log_dirs[..] } else { &[] };
         let online = used.iter().filter(|path| !write_back.offline.contains(path));
-        let log_dirs = write_back.risk.without_failed(online.map(|path| path.display().to_string()).collect());
+        let online = Vec::from_iter(online.map(|path| path.display().to_string()));
+        write_back.risk.follow(now, if matches!(mode, Some(Mode::Every(_))) { &online } else { &[] });
+        let log_dirs = write_back.risk.without_failed(online);
         let may_sync = write_back.risk.admits_syncs(now, has_slow_disk);
         let period = match mode {
             Some(Mode::Every(period)) if may_sync => Some(period),

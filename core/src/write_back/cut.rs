@@ -18,12 +18,14 @@ const BACKLOG: Duration = Duration::from_secs(120);
 /// What a log directory shows of the broker's last run. Times are in milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct Traces {
-    /// The broker did not stop cleanly, and the page cache of that run is gone.
+    /// The page cache of that run is gone, and nothing proves that the disk had all of its records.
     pub is_cut: bool,
     /// The last probe of the disk.
     pub probed: Option<u64>,
     /// The write-back has synced all records from before this time.
     pub synced: Option<u64>,
+    /// The write-back was off, so only an estimate can be more recent than `synced`.
+    pub is_left_to_linux: bool,
 }
 
 /// What the cluster shows after the broker's return.
@@ -47,9 +49,14 @@ pub struct Missing {
 /// The gap before a start. The last run was ready at `began`; `of_linux` is the time after which Linux writes a file back.
 pub fn gap(directories: &[Traces], began: u64, of_linux: Duration) -> Gap {
     let from = directories.iter().flat_map(|it| it.probed.max(it.synced)).fold(began, u64::max);
-    let by_linux = from.saturating_sub((of_linux + BACKLOG).as_millis() as u64);
-    let cut = directories.iter().filter(|it| it.is_cut);
-    Gap { from, until: None, unwritten_since: cut.map(|it| it.synced.unwrap_or_default().max(by_linux)).min() }
+    let by_linux = |time: u64| time.saturating_sub((of_linux + BACKLOG).as_millis() as u64);
+    // The write-back falls behind when the disk is slow, and then Linux may have no limit either.
+    let since = |it: &Traces| match it.synced {
+        synced if it.is_left_to_linux => synced.unwrap_or_default().max(by_linux(from)),
+        Some(synced) => synced,
+        None => by_linux(began),
+    };
+    Gap { from, until: None, unwritten_since: directories.iter().filter(|it| it.is_cut).map(since).min() }
 }
 
 /// `None` if each partition has a replica that has survived the cut in `own`.
@@ -124,11 +131,21 @@ mod tests {
         assert_eq!(after(&[(2, Some(down(500, 1100))), (3, Some(cut(1000, 1100)))]).unwrap(), "999 orders pairs");
     }
 
+    /// The run began at 160 s, and was cut at 2000 s.
+    fn since(is_cut: bool, synced: Option<u64>, is_left_to_linux: bool) -> Option<u64> {
+        gap(&[Traces { is_cut, probed: Some(2_000_000), synced, is_left_to_linux }], 160_000, LINUX).unwritten_since
+    }
+
     #[test]
-    fn without_a_recent_mark_linux_limits_the_loss() {
-        let since = |is_cut, synced| gap(&[Traces { is_cut, probed: Some(200_000), synced }], 0, LINUX).unwritten_since;
-        assert_eq!(since(true, Some(101_000)), Some(101_000));
-        assert_eq!([since(true, Some(7)), since(true, None)], [Some(45_000); 2]);
-        assert_eq!(since(false, None), None);
+    fn the_mark_counts_however_old_it_is() {
+        assert_eq!(since(true, Some(200_000), false), Some(200_000));
+        assert_eq!(since(true, None, false), Some(5_000));
+        assert_eq!(since(false, None, false), None);
+    }
+
+    #[test]
+    fn without_the_write_back_linux_limits_the_loss() {
+        assert_eq!(since(true, Some(1_901_000), true), Some(1_901_000));
+        assert_eq!([since(true, Some(7), true), since(true, None, true)], [Some(1_845_000); 2]);
     }
 }

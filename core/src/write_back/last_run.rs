@@ -17,6 +17,8 @@ pub struct LastRun {
     began: u64,
     /// The log directories that may have unwritten records, each with a name for its page cache.
     caches: BTreeMap<PathBuf, String>,
+    /// kafka-node did not sync the records, so the mark says little.
+    pub is_left_to_linux: bool,
     pub gap: Option<Gap>,
     /// `gap` began with a power cut, and that has not been compared with the other nodes yet.
     pub is_unjudged: bool,
@@ -43,6 +45,11 @@ impl LastRun {
         if let Some(gap) = &mut self.gap {
             gap.until.get_or_insert(now);
         }
+    }
+
+    /// It changes whenever a broker is ready.
+    pub fn id(&self) -> u64 {
+        self.began
     }
 
     /// The name of the page cache that `directory` had during the run.

@@ -67,8 +67,9 @@ impl EventLoop {
                     results.add(Reading::Sample(Box::new(sample)));
                 });
             }
-            Job::NoteReady { at_risk } => self.jobs.run(kind, move |results| {
-                results.add(Reading::LastRun(last_run::note_ready(&plan.config.paths.state_dir, &at_risk)));
+            Job::NoteReady { at_risk, is_left_to_linux } => self.jobs.run(kind, move |results| {
+                let run = last_run::note_ready(&plan.config.paths.state_dir, &at_risk, is_left_to_linux);
+                results.add(Reading::LastRun(run));
             }),
             Job::ReadAftermath => {
                 self.jobs.run(kind, move |results| results.add(Reading::Aftermath(child.read_aftermath())))

@@ -27,11 +27,12 @@ impl World {
             Job::WatchSpace(round) => return self.watch_space(node, &round),
             Job::Sample { jvms, details } if details.looks => self.after(SEC, node, Task::Sample(jvms)),
             Job::Sample { jvms, .. } => self.sample(node, &jvms, false),
-            Job::NoteReady { at_risk } => {
+            Job::NoteReady { at_risk, is_left_to_linux } => {
                 let now = self.wall_clock(node, self.now);
                 let host = &mut self.hosts[node];
                 let run = &mut host.machine.state.last_run;
                 run.note_ready(now, at_risk.into_iter().map(|it| (it, host.boots.to_string())).collect());
+                run.is_left_to_linux = is_left_to_linux;
                 let run = run.clone();
                 self.end_job(node, kind, Some(Reading::LastRun(run)));
             }
@@ -96,6 +97,7 @@ impl World {
                     && directory.clean_stop.is_none(),
                 probed: Some(self.wall_clock(node, directory.marked)),
                 synced: directory.synced_before,
+                is_left_to_linux: run.is_left_to_linux,
             });
             each.collect()
         };

@@ -2,7 +2,7 @@
 
 use kafka_node_core::model::Automatic;
 use kafka_node_core::node::{Input, Reading, WriterOrder};
-use kafka_node_core::write_back::pace::{LONGEST_ROUND, Pace};
+use kafka_node_core::write_back::pace::Pace;
 use kafka_node_core::write_back::risk::Progress;
 
 use crate::clock::{Time, to_duration, to_time};
@@ -93,18 +93,16 @@ impl World {
         let thread = &mut threads[directory];
         let is_synced =
             |(partition, end): &(usize, u64)| content.logs[partition].synced >= content.logs[partition].len().min(*end);
-        let (pause, progress) = if thread.round.iter().flat_map(|(_, ends)| ends).all(is_synced) {
-            content.synced_before = Some(synced_before);
-            let pause = thread.pace.after_batch(now - took, now).max(thread.pace.after_round(took, order.period));
-            (pause, Progress::Behind(took))
-        } else if took >= LONGEST_ROUND {
-            (thread.pace.after_failure(), Progress::Failed("its disk is too busy".to_owned()))
-        } else {
+        let (_, ends) = thread.round.as_ref()?;
+        if !ends.iter().all(is_synced) {
             return None;
-        };
+        }
+        let syncs = ends.len() + 1; // with the mark
+        content.synced_before = Some(synced_before);
+        let pause = thread.pace.after_batch(now - took, now).max(thread.pace.after_round(took, order.period, syncs));
         thread.round = None;
         thread.next_round = self.now + to_time(pause);
-        Some(progress)
+        Some(Progress::Behind(took))
     }
 
     fn report(&mut self, node: usize, directory: usize, progress: Progress) {
