@@ -24,6 +24,7 @@ use crate::machine::clock::{Clock, unix_millis};
 use crate::machine::deadline::Deadline;
 use crate::machine::disk_child::{Polled, send};
 use crate::machine::processes::set_own_name;
+use crate::model::Moment;
 use crate::start_guard::disks::CLEAN_STOP;
 
 use super::backlog::{Backlog, Time};
@@ -32,6 +33,8 @@ use super::partition::Unsynced;
 use super::risk::Progress;
 use super::{kernel, last_run, mark, write_errors};
 
+/// The oldest mark of all log directories and replicas is the time that `why` names, so that of an idle one moves too.
+const IDLE_MARK_EVERY: Duration = Duration::from_secs(60);
 /// For the syncs after a broker's unclean exit, which are outside of the budget. The supervisor waits a second.
 const LAST_SYNCS_WITHIN: Duration = Duration::from_millis(700);
 /// A broker that was killed together with the supervisor needs some time to exit.
@@ -61,8 +64,7 @@ struct Writer<'a> {
     pace: Pace,
     /// The last report was [`Progress::Complete`].
     is_complete: bool,
-    /// Records were synced that the mark does not cover.
-    is_mark_due: bool,
+    mark_due: Moment,
 }
 
 /// Why no further round follows at once.
@@ -98,7 +100,8 @@ pub(crate) fn serve() {
 impl<'a> Writer<'a> {
     fn new(order: &'a Order, log_dir: &'a str, end: &'a End) -> Writer<'a> {
         let clock = Clock::start();
-        Writer { order, log_dir, end, clock, pace: Pace::default(), is_complete: false, is_mark_due: false }
+        let mark_due = clock.now() + IDLE_MARK_EVERY;
+        Writer { order, log_dir, end, clock, pace: Pace::default(), is_complete: false, mark_due }
     }
 
     fn run(mut self) {
@@ -133,11 +136,12 @@ impl<'a> Writer<'a> {
         let began = self.now();
         backlog.look(began).map_err(Stop::Failed)?;
         if backlog.is_empty() {
+            self.move_mark(backlog)?;
             if !self.is_complete {
                 self.report(Progress::Complete);
             }
             let Some(events) = backlog.changes.events() else { return self.end.sleep(period) };
-            self.end.wait(Some(events), PollTimeout::NONE)?;
+            self.end.wait(Some(events), IDLE_MARK_EVERY)?;
             backlog.note_idle_until(self.clock.now());
             return Ok(());
         }
@@ -209,7 +213,9 @@ impl<'a> Writer<'a> {
             Vec::from_iter(Vec::from_iter(threads).into_iter().map(join))
         });
         self.judge(batch.iter().map(|(name, _)| name.as_str()).zip(results))?;
-        self.is_mark_due |= !batch.is_empty();
+        if !batch.is_empty() {
+            self.mark_due = Moment::ZERO;
+        }
         Ok(batch.len())
     }
 
@@ -232,10 +238,13 @@ impl<'a> Writer<'a> {
     fn move_mark(&mut self, backlog: &Backlog) -> Result<usize, Stop> {
         // The last sync of an earlier child may have failed after this child began.
         self.check_errors()?;
-        let (true, Some(time)) = (self.is_mark_due, backlog.synced_before()) else { return Ok(0) };
+        let now = self.clock.now();
+        let (true, Some(time)) = (now >= self.mark_due, backlog.synced_before()) else { return Ok(0) };
         // An older mark is still true.
         let _ = mark::write(Path::new(self.log_dir), time.millis);
-        self.is_mark_due = !backlog.is_empty();
+        if backlog.is_empty() {
+            self.mark_due = now + IDLE_MARK_EVERY;
+        }
         Ok(1)
     }
 
@@ -255,14 +264,14 @@ impl<'a> Writer<'a> {
 
 impl End {
     fn sleep(&self, time: Duration) -> Result<(), Stop> {
-        self.wait(None, PollTimeout::try_from(time).unwrap_or(PollTimeout::MAX))
+        self.wait(None, time)
     }
 
     /// Blocks until there are `events`, the `limit` is over, or the order has ended.
-    fn wait(&self, events: Option<BorrowedFd<'_>>, limit: PollTimeout) -> Result<(), Stop> {
+    fn wait(&self, events: Option<BorrowedFd<'_>>, limit: Duration) -> Result<(), Stop> {
         let all = [Some(self.signal.as_fd()), events].into_iter().flatten();
         let mut all = Vec::from_iter(all.map(|it| PollFd::new(it, PollFlags::POLLIN)));
-        let _ = poll(&mut all, limit);
+        let _ = poll(&mut all, PollTimeout::try_from(limit).unwrap_or(PollTimeout::MAX));
         if all[0].any() == Some(true) { Err(Stop::Ended) } else { Ok(()) }
     }
 }
@@ -284,5 +293,21 @@ mod tests {
         let outcome = Writer::new(&order, "/a", &end).judge(results.into_iter().map(|it| (it.0, Err(it.1.into()))));
         assert!(matches!(outcome, Err(Stop::WriteError(text)) if text.starts_with("a-1")));
         assert!(Writer::new(&order, "/a", &end).check_errors().is_err());
+    }
+
+    #[test]
+    fn the_mark_of_an_idle_directory_moves_when_it_is_due() {
+        let dir = tempfile::tempdir().unwrap();
+        let log_dir = dir.path().to_str().unwrap();
+        let order = Order { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
+        // The order has ended, so no round waits.
+        let end = End { signal: UnixStream::pair().unwrap().0, has_lost_supervisor: AtomicBool::new(false) };
+        let mut writer = Writer::new(&order, log_dir, &end);
+        let mut backlog = Backlog::new(dir.path(), 10);
+        let _ = writer.round(&mut backlog);
+        assert_eq!(mark::read(dir.path()), None);
+        writer.mark_due = writer.clock.now();
+        let _ = writer.round(&mut backlog);
+        assert!(mark::read(dir.path()).is_some());
     }
 }

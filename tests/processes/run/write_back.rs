@@ -65,7 +65,7 @@ fn write(node: &Node, partitions: usize, segment: &str, records: &str) {
 }
 
 #[test]
-fn new_records_move_the_mark_and_an_idle_broker_causes_no_write() {
+fn new_records_move_the_mark_at_once() {
     let node = Node::new(187, "");
     let mut writer = Writer::start(&node);
     let mark = || fs::read_to_string(node.path("data/.kafka-node-written")).ok().filter(|text| !text.is_empty());
