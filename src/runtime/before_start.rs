@@ -20,7 +20,7 @@ use crate::space::rescue::RescueGuard;
 use crate::start_guard::guard::{Permit, StartGuard, Verdict};
 use crate::start_guard::survey::Site;
 use crate::supervisor::Event;
-use crate::write_back::last_run;
+use crate::write_back::{last_run, standing};
 
 use super::child::{ask_in_child, brake_in_child, inquire_in_child};
 
@@ -117,6 +117,7 @@ impl Preflight {
         if let Some(finding) = removed_directories::finding(config, last.to_vec(), ask_in_child) {
             return checks::outcome(&[finding]);
         }
+        let site = &site.with_standing(standing::read(config, &site.directories.usable));
         let mut verdict = guards.broker.judge(config, site, !self.awaits_quorum, inquire_in_child);
         if config.this_node().is_combined() && !matches!(verdict, Verdict::Wait(_)) {
             match guards.member.admit(plan, Role::Controller, &format, inquire_in_child) {

@@ -30,7 +30,8 @@ use crate::model::{Priority, Rng, RollVerb, RunId, SafetyOutcome, SharedOutcome,
 use crate::plan::Plan;
 use crate::report::ask::ControlRequest;
 use crate::report::figures::Measure;
-use crate::supervisor::{Action, Event};
+use crate::supervisor::{Action, Event, Policy};
+use crate::write_back::standing::is_current_after_cut;
 
 use super::adoption::{adopt, controller_is_of_earlier_phase};
 use super::applied::AppliedFile;
@@ -146,12 +147,15 @@ impl EventLoop {
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
-        let ((found, running), started, settings, runs_only_voter) = {
+        let ((found, running), started, settings, runs_only_voter, is_current_after_cut) = {
             let (runs, plan) = (Arc::clone(&runs), Arc::clone(&plan));
             let found = spawn_blocking(move || {
                 let started = started::running(&plan.config);
                 let runs_only_voter = started::runs_only_voter(&plan.config);
-                (find_runs(&runs), started, FormerSettings::load(plan), runs_only_voter)
+                let (found, running) = find_runs(&runs);
+                // A supervisor that adopts a JVM must not wait for a disk, and has not seen a power cut.
+                let is_current = running.is_empty() && !found.runs.is_empty() && is_current_after_cut(&plan.config);
+                ((found, running), started, FormerSettings::load(plan), runs_only_voter, is_current)
             })
             .await;
             found.map_err(|error| StartError::System {
@@ -191,7 +195,8 @@ impl EventLoop {
             runs_only_voter,
             has_outdated_controller: controller_is_of_earlier_phase(&plan),
         };
-        let node = Node::new(&adopted.plan.config, adopted.policy(first_run), past, now(reporter.clock), rng);
+        let policy = Policy { is_current_after_cut, ..adopted.policy(first_run) };
+        let node = Node::new(&adopted.plan.config, policy, past, now(reporter.clock), rng);
         let mut probes = Probes::new(
             Arc::clone(&plan),
             reporter.child.clone(),

@@ -9,7 +9,7 @@ use crate::model::{BrokerId, Role, WaitReason};
 
 use super::copies::named;
 use super::memory::Hold;
-use super::start::{Danger, Endangered, Relief};
+use super::start::{Danger, Endangered, PATIENCE, Relief};
 
 /// The file with which an operator lets the broker start all the same.
 pub(super) fn override_file(config: &Config) -> std::path::PathBuf {
@@ -39,6 +39,15 @@ pub(super) fn of(config: &Config, hold: &Hold, metadata: Option<&Path>) -> Findi
             ),
         ),
         Danger::WouldLead(endangered) => would_lead(config, endangered, &hold.running, &anyway),
+        Danger::Behind(fresher) => replicas_lost(
+            Weight::Wait,
+            "the broker's last records were not synced before the power cut, and as their leader it would erase them on the other replicas too",
+            &format!(
+                "it starts when {} has taken over, or after {} s; to start at once: {anyway}",
+                node_names(config, fresher).replace(", ", " or "),
+                PATIENCE.as_secs()
+            ),
+        ),
     }
 }
 

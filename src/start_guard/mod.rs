@@ -18,4 +18,4 @@ pub(crate) mod tails;
 pub(crate) mod witnesses;
 mod zookeeper;
 
-pub use kafka_node_core::start_guard::{copies, evidence, image, members, memory, metadata_copy, start};
+pub use kafka_node_core::start_guard::{copies, evidence, image, marks, members, memory, metadata_copy, start};

@@ -27,6 +27,7 @@ use super::evidence::{
     Survey, THOROUGH_LIMIT,
 };
 use super::image::UNCLEAN_ELECTION;
+use super::marks::Standing;
 use super::metadata::{self, Presence, Quorum};
 use super::metadata_copy::{MetadataCopy, committed_after};
 use super::peers::{self, Peer};
@@ -75,6 +76,8 @@ pub struct Site {
     is_last_copy: bool,
     /// See [`committed_after`].
     leaders_resign: bool,
+    /// See [`Holdings::behind_since`].
+    behind_since: Option<u64>,
 }
 
 impl Site {
@@ -96,7 +99,12 @@ impl Site {
             },
             metadata: metadata.map(|path| path.join(METADATA_LOG)),
             leaders_resign: release >= Some((3, 7)) || config.nodes_with(Role::Controller).count() == 1,
+            behind_since: None,
         }
+    }
+
+    pub(crate) fn with_standing(&self, standing: Standing) -> Site {
+        Site { behind_since: standing.behind_since(), ..self.clone() }
     }
 }
 
@@ -149,6 +157,7 @@ impl NodeData {
             // A log that begins with a snapshot and has no batch yet does not show its epoch.
             controller: controller.filter(|end| end.epoch >= 0),
             ends: BTreeMap::new(),
+            behind_since: site.behind_since,
         };
         Ok(node)
     }
@@ -266,6 +275,14 @@ impl Sources for NodeSources<'_> {
 
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]) {
         ask_other_replicas(self.config, lost).await;
+    }
+
+    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
+        let mark = |(broker, peer)| match peer {
+            Peer::Waiting(holdings) => Some((broker, holdings.behind_since?)),
+            Peer::Running(_) | Peer::Closed(_) | Peer::Silent(_) => None,
+        };
+        peers::ask(self.config, brokers, PEER_LIMIT).await.into_iter().filter_map(mark).collect()
     }
 
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {

@@ -16,7 +16,7 @@ use crate::start_guard::disks::CLEAN_STOP;
 use super::cut::Traces;
 use super::{kernel, mark, state_file, write_errors};
 
-const FILE: &str = "last-run";
+pub(super) const FILE: &str = "last-run";
 /// By log directory, the run of the broker after whose exit the writer has synced all records. It is not a part of
 /// [`FILE`], because another process writes it.
 const SYNCED_RUNS: &str = "synced-runs";

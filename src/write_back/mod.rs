@@ -9,6 +9,7 @@ pub(crate) mod kernel;
 pub(crate) mod last_run;
 mod mark;
 mod partition;
+pub(crate) mod standing;
 mod state_file;
 mod write_errors;
 pub(crate) mod writer;

@@ -155,7 +155,7 @@ fn kind(probe: &Probe) -> (usize, u64) {
         Probe::InSync { run } => (6, run.0),
         Probe::Progress { role: Role::ZooKeeper | Role::Controller, run } => (7, run.0),
         Probe::Progress { role: Role::Kafka, run } => (8, run.0),
-        Probe::Fence { ask, .. } => (9, ask),
+        Probe::Fence { ask, .. } | Probe::Renew { ask, .. } => (9, ask),
         Probe::Failover { ask } => (22, ask),
         Probe::Vote { ask, .. } => (23, ask),
         Probe::Fetches { ask } => (24, ask),

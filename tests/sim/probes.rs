@@ -85,6 +85,7 @@ impl World {
                 Event::SharedState { ask, outcome: SharedOutcome::Unread(NO_SESSION.into()) }
             }
             Probe::Safety { .. } => unreachable!("only maintenance asks the safety check"),
+            Probe::Renew { .. } => unreachable!("only `nodes` has a write-back"),
             Probe::Takeover { .. } => unreachable!("only `sites` has reports of fetches"),
             Probe::Vote { .. } => unreachable!("only `voters` has a dynamic quorum"),
             Probe::Others { .. } | Probe::DiskTrial { .. } => unreachable!("only `sick` reports slow disks"),

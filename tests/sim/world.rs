@@ -646,6 +646,7 @@ impl World {
                 Probe::Failover { .. }
                 | Probe::Fetches { .. }
                 | Probe::Takeover { .. }
+                | Probe::Renew { .. }
                 | Probe::Disks
                 | Probe::Others { .. }
                 | Probe::DiskTrial { .. }

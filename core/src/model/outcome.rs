@@ -164,6 +164,8 @@ pub enum FenceOutcome {
     Closed,
     /// The session was already closed or expired.
     AlreadyClosed,
+    /// The session is open, and its timeout begins again. Only if that was the request.
+    Renewed,
     /// There is no permission to close it. Contains the reason. Do not retry: each attempt would keep the session
     /// alive.
     Forbidden(String),

@@ -96,6 +96,8 @@ pub struct Holdings {
     pub controller: Option<LogEnd>,
     /// Where replicas end, by topic and index: those that have lost records, and those without a leader.
     pub ends: BTreeMap<String, BTreeMap<i32, LogEnd>>,
+    /// See [`super::marks::Standing::BehindSince`].
+    pub behind_since: Option<u64>,
 }
 
 impl Holdings {

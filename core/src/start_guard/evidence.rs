@@ -2,7 +2,7 @@
 //!
 //! Effects: through `Sources`, reads the disks and asks the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{BrokerId, DirectoryId, Moment, PartitionId};
 
 use super::copies::{Holdings, LogEnd, PartitionState, Tail};
+use super::marks;
 use super::start::{ClusterView, LostReplica, Suspicion};
 
 /// The time for the KRaft metadata if the disks look whole. After it the broker starts unchecked.
@@ -72,6 +73,9 @@ pub struct Survey {
     /// How many replicas were not searched for such records, because the disks or their leaders were too slow.
     #[serde(default)]
     pub unsearched: usize,
+    /// See [`super::start::StartFacts::fresher`].
+    #[serde(default)]
+    pub fresher: BTreeSet<BrokerId>,
 }
 
 impl Survey {
@@ -91,6 +95,7 @@ impl Survey {
             known,
             tails: Vec::new(),
             unsearched: 0,
+            fresher: BTreeSet::new(),
         }
     }
 
@@ -176,6 +181,8 @@ pub trait Sources {
     async fn ask_other_broker(&mut self) -> Option<Vec<PartitionState>>;
     /// Fills in which other replicas run, and where they end.
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]);
+    /// The [`Holdings::behind_since`] of those `brokers` that wait, and have one.
+    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64>;
     /// Asks all at the same time, and waits about `limit` for them.
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison;
 }
@@ -242,6 +249,7 @@ impl<S: Sources> Surveyor<'_, S> {
         }
         let mut lost = self.lost_replicas(&assigned.partitions)?;
         self.compare_with_other_replicas(&mut lost, &assigned.partitions).await;
+        self.compare_marks(&assigned.partitions).await;
         self.find_tails(&assigned).await;
         Ok(lost)
     }
@@ -325,6 +333,13 @@ impl<S: Sources> Surveyor<'_, S> {
                 self.found.holdings.note_end(&state.id, end);
             }
         }
+    }
+
+    async fn compare_marks(&mut self, partitions: &[PartitionState]) {
+        let Some(own) = self.found.holdings.behind_since else { return };
+        let rivals = marks::rivals(self.broker, partitions);
+        let told = self.sources.ask_marks(&rivals).await;
+        self.found.fresher = marks::fresher(own, rivals, &told);
     }
 
     async fn find_tails(&mut self, assigned: &Assigned) {
@@ -457,6 +472,10 @@ mod tests {
         }
 
         async fn ask_other_replicas(&mut self, _: &mut [&mut LostReplica]) {}
+
+        async fn ask_marks(&mut self, _: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
+            BTreeMap::new()
+        }
 
         async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
             let tail = |(partition, _)| Tail { partition, broker: OWN, offsets: 0..9, directory: None };

@@ -56,7 +56,7 @@ pub struct Candidate {
 pub struct Memory {
     decide: fn(&StartFacts) -> Start,
     unreadable_since: Option<Moment>,
-    /// Since when the broker could lead a replica that it lacks.
+    /// Since when the broker could lead without records.
     held_since: Option<Moment>,
     /// A verdict to wait, and until when it is repeated without a survey.
     last: Option<(Moment, Verdict)>,
@@ -90,7 +90,7 @@ impl Memory {
         let verdict = self.verdict(candidate, survey, now);
         let Some(hold) = verdict.reason() else { return verdict };
         match hold.danger {
-            Danger::WouldLead(_) => {
+            Danger::WouldLead(_) | Danger::Behind(_) => {
                 let pause = (now.since(begun) * PAUSE_FACTOR).min(LONGEST_PAUSE);
                 self.last = Some((now + pause, verdict.clone()));
                 self.held_since.get_or_insert(begun);
@@ -129,6 +129,7 @@ impl Memory {
             unreadable_for: elapsed(self.unreadable_since),
             held_for: elapsed(self.held_since),
             was_ahead: survey.known.was_ahead(),
+            fresher: survey.fresher,
             is_overridden: candidate.is_overridden,
         };
         let lost = if let ClusterView::Read(lost) = &facts.cluster { lost.as_slice() } else { &[] };

@@ -18,7 +18,7 @@ use crate::model::{BrokerId, PartitionId};
 use super::copies::{LogEnd, PartitionState};
 
 /// How long a broker waits without proof that it has ever had a record: it may be a new one, or its topic may be. An
-/// election takes less.
+/// election takes less. A broker that is behind after a power cut waits as long for the other replicas.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What the node's own disks show, without the cluster.
@@ -100,10 +100,12 @@ pub struct StartFacts {
     pub is_leader_deserted: bool,
     /// How long `cluster` has been unreadable.
     pub unreadable_for: Duration,
-    /// How long the broker has been held back because it could lead a replica that it lacks.
+    /// How long the broker has been held back because it could lead without records.
     pub held_for: Duration,
     /// The quorum was behind this broker's copy of the metadata, according to an earlier check or to Kafka's alarm.
     pub was_ahead: bool,
+    /// The broker is behind after a power cut. These brokers may have more, and Kafka could still elect them instead.
+    pub fresher: BTreeSet<BrokerId>,
     /// The operator accepts the loss of records.
     pub is_overridden: bool,
 }
@@ -141,6 +143,8 @@ pub enum Danger {
     OlderMetadata,
     /// Never empty.
     WouldLead(Vec<Endangered>),
+    /// Contains [`StartFacts::fresher`]. Never empty.
+    Behind(BTreeSet<BrokerId>),
 }
 
 /// A partition that the broker could lead without records that another replica may have.
@@ -169,6 +173,7 @@ pub fn decide(facts: &StartFacts) -> Start {
         ClusterView::NoQuorum if !facts.is_combined => return Start::AfterQuorum,
         ClusterView::Read(lost) => match with_lost_replicas(facts, lost) {
             Start::Go(_) if is_suspect && facts.is_leader_deserted && !facts.is_overridden => Danger::NoQuorum,
+            Start::Go(_) if lets_others_lead(facts) => Danger::Behind(facts.fresher.clone()),
             start => return start,
         },
         _ if facts.was_ahead => return Start::Wait(Danger::OlderMetadata),
@@ -186,6 +191,12 @@ pub fn decide(facts: &StartFacts) -> Start {
         return unchecked("the operator has overridden the check");
     }
     hold(facts, danger)
+}
+
+/// An old mark does not prove that another replica has more, so this wait has a limit. A combined JVM would need a
+/// restart for it, and gains nothing: with KRaft, Kafka has chosen the leaders before it lets the broker register.
+fn lets_others_lead(facts: &StartFacts) -> bool {
+    !facts.fresher.is_empty() && facts.held_for < PATIENCE && !facts.is_combined && !facts.is_overridden
 }
 
 fn unchecked(why: &str) -> Start {
@@ -289,6 +300,7 @@ mod tests {
             unreadable_for: Duration::ZERO,
             held_for: Duration::ZERO,
             was_ahead: false,
+            fresher: BTreeSet::new(),
             is_overridden: false,
         }
     }
@@ -391,6 +403,18 @@ mod tests {
         let given_up = aftermath(overridden(ClusterView::Read(vec![lost(None, &[3], &[1])]))).given_up;
         assert_eq!(given_up, [("orders".to_owned(), 0)]);
         assert_eq!(overridden(ClusterView::Older), Start::Wait(Danger::OlderMetadata));
+    }
+
+    #[test]
+    fn a_broker_that_is_behind_waits_for_a_limited_time() {
+        let fresher = BTreeSet::from([BrokerId(1)]);
+        let behind =
+            || StartFacts { fresher: fresher.clone(), ..facts(Suspicion::None, ClusterView::Read(Vec::new())) };
+        assert_eq!(decide(&behind()), Start::Wait(Danger::Behind(fresher.clone())));
+        let go = Start::Go(Aftermath::default());
+        assert_eq!(decide(&StartFacts { held_for: PATIENCE, ..behind() }), go);
+        assert_eq!(decide(&StartFacts { is_overridden: true, ..behind() }), go);
+        assert_eq!(decide(&StartFacts { is_combined: true, ..behind() }), go);
     }
 
     #[test]

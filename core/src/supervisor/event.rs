@@ -44,7 +44,7 @@ pub enum Event {
     Ensemble { view: EnsembleView },
     /// Answer to [`Probe::Registration`].
     Registration { ask: u64, outcome: RegistrationOutcome },
-    /// Answer to [`Probe::Fence`].
+    /// Answer to [`Probe::Fence`] and [`Probe::Renew`].
     Fence { ask: u64, outcome: FenceOutcome },
     /// Answer to [`Probe::Token`].
     Token { ask: u64, outcome: TokenOutcome },
@@ -194,6 +194,8 @@ pub enum Probe {
     /// Close this ZooKeeper session of a broker that is gone. `exited`: it is this node's broker, and its process has
     /// certainly exited. `of` is its node, unless that is this one.
     Fence { ask: u64, session: SessionId, exited: bool, of: Option<NodeName> },
+    /// Send the active controller one heartbeat for this session of this node's dead broker. It unfences no broker.
+    Renew { ask: u64, session: SessionId },
     /// Check whether the kernels of these nodes respond, with one connection each, within
     /// [`super::policy::MACHINE_LIMIT`].
     Machines { ask: u64, nodes: Vec<NodeName> },
@@ -255,7 +257,9 @@ impl Probe {
             Probe::Registration { ask } => {
                 Event::Registration { ask, outcome: RegistrationOutcome::Unreadable(reason) }
             }
-            Probe::Fence { ask, .. } => Event::Fence { ask, outcome: FenceOutcome::Failed(reason) },
+            Probe::Fence { ask, .. } | Probe::Renew { ask, .. } => {
+                Event::Fence { ask, outcome: FenceOutcome::Failed(reason) }
+            }
             Probe::Token { ask, .. } => Event::Token { ask, outcome: TokenOutcome::Unreadable(reason) },
             Probe::SharedState { ask, .. } => Event::SharedState { ask, outcome: SharedOutcome::Unread(reason) },
             Probe::Lock { ask, .. } => Event::Lock { ask, outcome: TokenOutcome::Unreadable(reason) },

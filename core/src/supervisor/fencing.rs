@@ -5,12 +5,17 @@
 //! `node` (a crash, or a signal from outside), `suspicion` (a hang or a stalled disk) and `machines` or `fetches` (a
 //! dead machine) add the sessions to close.
 //!
+//! With KRaft, the broker that is fenced last stays the only one that Kafka elects. After a power cut of all nodes, that
+//! should be a broker whose records were synced (`start_guard::marks`). So its supervisor renews the old session for a
+//! moment, and lets it expire. All other sessions are closed at once, or expire earlier because their nodes are down.
+//!
 //! # States and events
 //! ```text
 //! none --(dead, frozen, or its machine vanished)--> pending --Probe::Fence--> asked --Closed, AlreadyClosed--> none
 //!                                                      ^-----------------------'  Failed, or no answer
 //! pending --(the broker responds again)--> none
 //! asked --Forbidden--> none: the session expires after its timeout
+//! pending --Probe::Renew--> asked --Renewed--> pending, or after RENEW_FOR none: the session expires
 //! ```
 //! # Invariants
 //! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot
@@ -21,7 +26,7 @@
 use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
 
 use super::event::{Action, Probe};
-use super::policy::{FENCE_AGAIN, FENCE_EAGER};
+use super::policy::{FENCE_AGAIN, FENCE_EAGER, RENEW_FOR};
 use super::poll_timer::PollTimer;
 use super::service::Context;
 
@@ -47,6 +52,14 @@ struct PendingSession {
     error: String,
     /// The failure was announced.
     announced: bool,
+    treatment: Treatment,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Treatment {
+    Close,
+    /// With the time of the first renewal.
+    Renew(Option<Moment>),
 }
 
 impl Fencing {
@@ -73,7 +86,20 @@ impl Fencing {
         if self.pending.is_empty() {
             self.timer.schedule(now);
         }
-        self.pending.push(PendingSession { whose, session, since: now, error: String::new(), announced: false });
+        let treatment = Treatment::Close;
+        self.pending.push(PendingSession {
+            whose,
+            session,
+            since: now,
+            error: String::new(),
+            announced: false,
+            treatment,
+        });
+    }
+
+    /// Lets the pending sessions expire after those of the other brokers.
+    pub(super) fn outlast_others(&mut self) {
+        self.pending.iter_mut().for_each(|entry| entry.treatment = Treatment::Renew(None));
     }
 
     /// Cancels the pending sessions of a broker that responds again.
@@ -125,7 +151,10 @@ impl Fencing {
         let (session, exited) = (entry.session, matches!(entry.whose, FencedBroker::Crashed(_)));
         if let Some(ask) = self.timer.ask(now, out) {
             self.asked = Some(session);
-            out.probe(Probe::Fence { ask, session, exited, of: entry.whose.other_node().cloned() });
+            out.probe(match entry.treatment {
+                Treatment::Close => Probe::Fence { ask, session, exited, of: entry.whose.other_node().cloned() },
+                Treatment::Renew(_) => Probe::Renew { ask, session },
+            });
         }
     }
 
@@ -149,6 +178,11 @@ impl Fencing {
             }
             entry.error = error;
             return self.timer.schedule(now + if after < FENCE_EAGER { FENCE_AGAIN / 5 } else { FENCE_AGAIN });
+        }
+        if let (FenceOutcome::Renewed, Treatment::Renew(first)) = (&outcome, &mut entry.treatment)
+            && now.since(*first.get_or_insert(now)) < RENEW_FOR
+        {
+            return self.timer.schedule(now + FENCE_AGAIN);
         }
         self.pending.retain(|entry| entry.session != session);
         if outcome == FenceOutcome::Closed {

@@ -57,6 +57,8 @@ pub struct Policy {
     pub settle: Duration,
     /// Every other node, in the configuration's order.
     pub others: Vec<NodeName>,
+    /// The broker's last run ended in a power cut, and its disks have all but the last moment of it.
+    pub is_current_after_cut: bool,
     /// The nodes with `leaves`.
     pub leaving: Vec<NodeName>,
     /// How long an election of ZooKeeper may last before this node's server stays down for [`ELECTION_PAUSE`]; `None`
@@ -165,6 +167,9 @@ pub const SESSION_PROOF: Duration = Duration::from_secs(4);
 pub const FENCE_AGAIN: Duration = Duration::from_secs(1);
 /// See [`FENCE_AGAIN`].
 pub const FENCE_EAGER: Duration = Duration::from_secs(3);
+/// How long the session from before a power cut is renewed. It then expires this much later than those of absent nodes.
+/// Kafka 4 looks for expired sessions eight times in a timeout, and fences those of one look in any order.
+pub const RENEW_FOR: Duration = Duration::from_secs(2);
 /// How long a stop waits at most until the registration of a crashed broker is removed: the quorum may be gone.
 pub const FENCE_AT_STOP: Duration = Duration::from_secs(5);
 
@@ -322,6 +327,7 @@ impl Policy {
             power_off_limit: config.stop.power_off_limit,
             settle: config.reboot.settle,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
+            is_current_after_cut: false,
             leaving: config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect(),
             election_turn: config
                 .rank_in_change()

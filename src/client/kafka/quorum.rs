@@ -184,6 +184,15 @@ pub async fn fence(controllers: &[Controller], broker: BrokerId, epoch: i64, lim
     done.unwrap_or(if fenced { FenceOutcome::Closed } else { FenceOutcome::Failed(last_error) })
 }
 
+/// Restarts the timeout of a broker's session, unless the broker is fenced already.
+pub(crate) async fn renew(controllers: &[Controller], broker: BrokerId, epoch: i64) -> FenceOutcome {
+    match heartbeat(controllers, broker, epoch, HeartbeatRequest::Renew).await {
+        Ok(Some([_, 0, _])) => FenceOutcome::Renewed,
+        Ok(Some(_) | None) => FenceOutcome::AlreadyClosed,
+        Err(error) => FenceOutcome::Failed(error),
+    }
+}
+
 /// Makes the active controller move the partition leaders of a running broker to other brokers. The broker would do
 /// that itself in its controlled shutdown, but without a quorum it would wait 5 minutes. Returns when the broker leads
 /// no partition. Gives up after `patience` without a valid reply, and at the latest after `limit`.
@@ -283,6 +292,9 @@ pub(crate) async fn leading(controllers: &[Controller], limit: Duration) -> Resu
 pub(super) enum HeartbeatRequest {
     Fence,
     ShutDown,
+    /// It unfences no broker: that needs the metadata offset of the registration, which is above 0
+    /// (`BrokerHeartbeatManager.calculateNextBrokerState`).
+    Renew,
 }
 
 /// Sends a heartbeat, and returns the three flags of the reply: is caught up, is fenced, should shut down. `None` if

@@ -182,6 +182,11 @@ impl Controllers {
         quorum::fence(&self.all, broker, epoch.0, OUTAGE_FRESH).await
     }
 
+    /// Renews the session of this node's dead broker, which was registered with this epoch.
+    pub(crate) async fn renew(&self, epoch: SessionId) -> FenceOutcome {
+        quorum::renew(&self.all, self.broker, epoch.0).await
+    }
+
     /// What the active controller reports, if it replies promptly. The machine of another one may be dead.
     pub(crate) async fn report(&self) -> Option<QuorumSeen> {
         quorum::leader(&self.all, REPORT_FRESH / 2).await.map(|(_, quorum)| quorum)

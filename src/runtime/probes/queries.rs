@@ -176,6 +176,17 @@ impl Probes {
         }
     }
 
+    pub(super) fn renew(&self, ask: u64, session: SessionId) -> impl Future<Output = Event> + use<> {
+        let controllers = self.controllers.clone();
+        async move {
+            let outcome = match controllers {
+                Some(controllers) => controllers.renew(session).await,
+                None => FenceOutcome::Forbidden("only a controller can renew a session".to_owned()),
+            };
+            Event::Fence { ask, outcome }
+        }
+    }
+
     /// Runs the safety check in a child process.
     pub(super) fn check_safety(
         &self,

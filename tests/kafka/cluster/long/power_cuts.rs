@@ -90,9 +90,66 @@ fn a_power_cut_loses_only_the_last_records_and_says_from_when() {
 
 mod variants {
     use std::process::Stdio;
+    use std::time::{Duration, Instant};
+
+    use nix::sys::signal::Signal;
 
     use super::*;
     use crate::cluster::JAVA_11;
+    use crate::cluster::bed::signal;
+
+    /// The first node syncs nothing in the last 25 s before a cut of all nodes. Then `boot` starts them.
+    fn the_replica_that_is_behind_does_not_lead(bed: Bed, net: &'static str, boot: fn(&mut Bed)) {
+        let (mut site, _) = start(bed, net);
+        let load = Load::start(net);
+        let bed = &site.bed;
+        bed.until(1, "under load", START, |_| load.count() >= 300);
+        let is_writer = |pid: &u32| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|it| it == b"kafka-node-sync\n");
+        signal(bed.children(1).into_iter().find(is_writer).expect("a writer"), Signal::SIGSTOP);
+        let stopped = Instant::now();
+        bed.until(1, "behind", START, |_| stopped.elapsed() >= Duration::from_secs(25));
+        site.cut_power(&ALL);
+        let records = load.stop();
+        boot(&mut site.bed);
+        ALL.into_iter().for_each(|n| drop(site.bed.until(n, "ready", START, ready)));
+        let lost = load::lost(net, &records);
+        let last = records.last().expect("a record").at;
+        let span = lost.iter().filter_map(|it| last.duration_since(it.at).ok()).max().unwrap_or_default();
+        println!("the cut has lost {} of {} records, or {:.1} s", lost.len(), records.len(), span.as_secs_f64());
+        assert!(span < Duration::from_secs(10), "{span:?}: {}", site.bed.story(1));
+    }
+
+    /// With KRaft the node that boots last is in danger of leading.
+    fn boot_the_first_node_last(bed: &mut Bed) {
+        [2, 3].into_iter().for_each(|n| bed.start(n));
+        [2, 3].into_iter().for_each(|n| drop(bed.until(n, "ready", START, ready)));
+        bed.start(1);
+    }
+
+    #[test]
+    fn a_replica_that_is_behind_does_not_lead_after_a_power_cut() {
+        budget::take(4, 140);
+        let net = "127.0.172";
+        the_replica_that_is_behind_does_not_lead(default_cluster(net), net, boot_the_first_node_last);
+    }
+
+    #[test]
+    fn a_replica_that_is_behind_does_not_lead_with_kafka_3() {
+        budget::take(4, 140);
+        let net = "127.0.174";
+        let bed = combined::bed(net, "KAFKA_NODE_TEST_KAFKA_3_HOME", "combined = true");
+        the_replica_that_is_behind_does_not_lead(bed, net, boot_the_first_node_last);
+    }
+
+    #[test]
+    fn a_replica_that_is_behind_does_not_lead_with_zookeeper() {
+        budget::take(6, 160);
+        let net = "127.0.180";
+        the_replica_that_is_behind_does_not_lead(Bed::new(net, 3, JAVA_11, ""), net, |bed| {
+            ALL.into_iter().for_each(|n| bed.start(n));
+            bed.until(1, "waiting", START, |_| bed.log_text(1).contains("not synced before the power cut"));
+        });
+    }
 
     #[test]
     fn a_power_cut_is_reported_with_zookeeper() {

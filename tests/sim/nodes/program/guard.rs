@@ -84,7 +84,11 @@ impl World {
             let is_gone = self.readable().is_some_and(|image| image.sessions[node].is_none());
             let is_alone = self.only_victim == Some(node) && !self.quorum.is_older;
             let is_healthy = is_alone && is_read && is_gone && self.has_settled();
-            hold!(no_broker_is_held_unless_a_disk_has_lost_data(node, self.may_be_held(node, is_read), danger));
+            let has_lost = match danger {
+                Danger::Behind(_) => self.hosts[node].boots > 0,
+                _ => self.may_be_held(node, is_read),
+            };
+            hold!(no_broker_is_held_unless_a_disk_has_lost_data(node, has_lost, danger));
             hold!(a_new_disk_in_a_healthy_cluster_is_not_held(node, is_healthy, danger));
         }
         Ok(match verdict.map(|hold| vec![WaitReason::ReplicasLost { text: format!("{:?}", hold.danger) }]) {
@@ -115,7 +119,7 @@ impl World {
         it.was_misled |= newer.is_some() && survey.is_leader_deserted;
         (it.guard.holdings, it.guard.danger, it.guard.newer) = (survey.holdings.clone(), None, newer);
         if matches!(survey.cluster, ClusterView::Read(_) | ClusterView::Older) {
-            let is_proof = |hold: &Hold| hold.danger != Danger::NoQuorum;
+            let is_proof = |hold: &Hold| !matches!(hold.danger, Danger::NoQuorum | Danger::Behind(_));
             it.guard.is_endangered = survey.disks >= Suspicion::Blank && verdict.reason().is_some_and(is_proof);
         } else if matches!(verdict, Verdict::Go(_)) && !candidate.is_overridden {
             hold!(only_the_metadata_ends_a_proven_danger(node, it.guard.is_endangered, &survey.cluster));
@@ -175,6 +179,12 @@ impl World {
             return Some(self.hosts[node].machine.end(state.id.1 as usize));
         }
         self.hosts[node].guard.holdings.end_of(&state.id).filter(|_| self.tells(node, asker))
+    }
+
+    /// Since when `node` is behind, if its broker waits. A secured node tells that too.
+    pub fn told_mark(&self, node: usize) -> Option<u64> {
+        let it = &self.hosts[node];
+        it.guard.holdings.behind_since.filter(|_| it.process.is_some() && it.broker.is_none())
     }
 
     /// Whether the supervisor of `node`, whose broker waits, answers `asker`.

@@ -66,6 +66,7 @@ impl World {
             Probe::Fence { ask, session, of, .. } if has_quorum => {
                 Event::Fence { ask, outcome: self.fence(node, session, of.is_some())? }
             }
+            Probe::Renew { ask, session } if has_quorum => Event::Fence { ask, outcome: self.renew(node, session) },
             Probe::Broker { run } => Event::Broker { run, outcome: self.broker_answer(node) },
             Probe::InSync { run } if self.serves(node) && !self.is_frozen(node) => {
                 Event::InSync { run, outcome: InSyncOutcome::Seen(self.count_partitions(node)) }
@@ -150,6 +151,15 @@ impl World {
             self.note_action(Automatic::FenceSilent)?;
         }
         Ok(FenceOutcome::Closed)
+    }
+
+    fn renew(&mut self, node: usize, session: SessionId) -> FenceOutcome {
+        if self.readable().is_none_or(|image| image.sessions[node] != Some(session)) {
+            return FenceOutcome::AlreadyClosed;
+        }
+        self.log(node, || "renews its old session".into());
+        self.hosts[node].heartbeat = self.now;
+        FenceOutcome::Renewed
     }
 
     fn broker_answer(&self, node: usize) -> BrokerOutcome {

@@ -1,12 +1,15 @@
 //! What the real survey before a start reads from the models of the disks, the quorum and the other nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
-use kafka_node_core::model::{DirectoryId, Moment, PartitionId};
+use kafka_node_core::model::{BrokerId, DirectoryId, Moment, PartitionId};
 use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
 use kafka_node_core::start_guard::evidence::{
     Assigned, Comparison, Condition, LastEpochs, OwnDisks, Sources, Survey, survey,
 };
+use kafka_node_core::start_guard::marks::{Mark, Standing};
 use kafka_node_core::start_guard::metadata_copy::has_outlived_copy;
 use kafka_node_core::start_guard::start::{ClusterView, LostReplica, Suspicion, Traces};
 
@@ -15,7 +18,7 @@ use crate::clock::{SEC, Time, to_duration};
 use crate::nodes::hardware::machine::Machine;
 use crate::nodes::kafka::metadata::{Image, MetadataLog, node_of};
 use crate::nodes::reach::Loss;
-use crate::nodes::schedule::Sight;
+use crate::nodes::schedule::{Sight, path};
 use crate::nodes::world::{World, complete};
 
 /// A log directory whose mark is this much older than that in `state_dir` has returned to a snapshot.
@@ -34,6 +37,22 @@ impl World {
             self.hosts[node].losses.entry(partition).and_modify(Loss::notice);
         }
         survey
+    }
+
+    pub fn is_current_after_cut(&mut self, node: usize) -> bool {
+        self.standing(node) == Standing::Current
+            && Models { world: self, node, is_marked_older: false }.own_disks().suspicion == Suspicion::None
+    }
+
+    fn standing(&self, node: usize) -> Standing {
+        let host = &self.hosts[node];
+        let cache = |index| host.machine.state.last_run.cache_of(Path::new(&path(index)));
+        let marks = host.machine.directories.iter().enumerate().map(|(index, directory)| Mark {
+            is_cut: cache(index).is_some_and(|it| it != host.boots.to_string()) && directory.clean_stop.is_none(),
+            alive: Some(self.wall_clock(node, directory.marked)),
+            synced: directory.synced_before,
+        });
+        Standing::of(&Vec::from_iter(marks), host.config.disks.write_back)
     }
 }
 
@@ -66,7 +85,11 @@ impl Models<'_> {
             suspicion,
             has_dropped_directory: false,
             expected: copy.map(|copy| self.partitions(&copy.last.image).into_iter().map(|it| it.id).collect()),
-            holdings: Holdings { has_partitions: machine.has_partitions(), ..Holdings::default() },
+            holdings: Holdings {
+                has_partitions: machine.has_partitions(),
+                behind_since: self.world.standing(self.node).behind_since(),
+                ..Holdings::default()
+            },
         }
     }
 
@@ -191,6 +214,10 @@ impl Sources for Models<'_> {
                 }
             }
         }
+    }
+
+    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
+        brokers.iter().filter_map(|other| Some((*other, self.world.told_mark(node_of(*other))?))).collect()
     }
 
     async fn ask_leaders(&mut self, _: &LastEpochs, _: Duration) -> Comparison {

@@ -56,7 +56,10 @@ fn a_power_cut_kills_a_disk_and_its_node_is_up_first() {
         SlowRecovery(1, 40 * SEC),
     ];
     for kind in Kind::tried() {
-        let schedule = story(kind, 3, &steps);
+        let mut schedule = story(kind, 3, &steps);
+        expect_ending(&schedule, Ending::Healthy);
+        // With the write-back and KRaft, a node with a whole disk stays the last one in sync.
+        schedule.cluster.settings = "disks.write_back = 'off'";
         assert!(expect_ending(&schedule, Ending::Healthy).iter().all(|world| world.counts.holds > 0));
         expect_caught(&schedule, NO_GUARD, LAST_COPY);
     }

@@ -3,13 +3,15 @@
 
 use kafka_node_core::model::Shortage;
 
-use crate::clock::{MIN, MS, SEC};
-use crate::nodes::families::emergencies::{EVENTS, cut_all, two_topics};
+use crate::clock::{MIN, SEC};
+use crate::nodes::families::emergencies::{cut_all, two_topics};
 use crate::nodes::families::{ordinary, slow_disks};
 use crate::nodes::kafka::producers::Tally;
 use crate::nodes::schedule::Step::{Heal, KillBroker, Pass};
 use crate::nodes::schedule::{Kind, Schedule};
 use crate::nodes::world::World;
+
+use super::power_cuts::{lost_seconds, wait_until_unwritten};
 
 fn tally(world: &World, producer: usize) -> Tally {
     world.clients.producers[producer].tally
@@ -70,30 +72,20 @@ fn after_two_short_pauses_a_crash_costs_no_more_than_before() {
 /// One disk was slow for a moment, and was last written 25 s before the cut. Its node booted 12 s after the others, and
 /// led. They lost 20 and 25 s, where a cut otherwise costs less than a second.
 #[test]
-fn after_a_power_cut_the_replica_that_knows_it_is_behind_leads() {
-    let lost_seconds = |pause| {
-        let Schedule { cluster, steps } = two_topics(Kind::of_seed(0));
+fn after_a_power_cut_the_replica_that_knows_it_is_behind_does_not_lead() {
+    for kind in Kind::ALL {
+        let Schedule { cluster, steps } = two_topics(kind);
         let mut world = World::started(&cluster, 0);
         world.go(&steps);
-        world.go(&ordinary::snapshot(pause, 2 * MIN));
-        let oldest = |world: &World| world.hosts[0].machine.log(3).and_then(|log| log.dirty_since).unwrap_or(world.now);
-        let limit = world.now + MIN;
-        while world.now - oldest(&world) < 25 * SEC && world.now < limit {
-            world.wait(250 * MS);
-        }
+        world.go(&ordinary::snapshot(12 * SEC, 2 * MIN));
+        wait_until_unwritten(&mut world, 25 * SEC);
         let cut_at = world.wall_clock(0, world.now);
         world.go(&cut_all(12 * SEC));
         world.go(&[Heal, Pass(2 * MIN)]);
-        let lost = world.lost_bytes() as f64 / EVENTS as f64;
+        let lost = lost_seconds(&world);
         let since = world.counts.unwritten.iter().map(|it| it.since).min().expect("a warning");
         assert!((cut_at - since) as f64 / 1000.0 >= lost - 0.5, "the warning names too little: {lost} s; {world}");
-        assert_eq!(world.counts.codes.contains(Shortage::DISK_SLOW), pause > 0, "{world}");
-        (lost, world.counts.truncated as f64 / EVENTS as f64)
-    };
-    let (lost, truncated) = lost_seconds(12 * SEC);
-    assert!(
-        (20.0..30.0).contains(&lost) && truncated > 1.8 * lost,
-        "{lost} s lost, {truncated} s truncated by two brokers"
-    );
-    assert!(lost_seconds(0).0 <= 1.0);
+        assert!(world.counts.codes.contains(Shortage::DISK_SLOW), "{world}");
+        assert!(lost <= 1.5 && world.counts.elections == 0, "{lost} s lost; {world}");
+    }
 }

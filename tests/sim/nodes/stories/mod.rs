@@ -6,6 +6,7 @@ mod lost_disk_schedules;
 mod lost_disks;
 mod maintenance;
 mod measured;
+mod power_cuts;
 mod quota_changes;
 mod slow_disks;
 mod voter_only;

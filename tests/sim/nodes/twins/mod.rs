@@ -29,8 +29,6 @@ const LOSING: &[(&str, &str, &str)] = &[
     // The price of a take-out in `docs/reference/watchdog.md`: a second fault meets two replicas, not three.
     ("slow-disk", "all", "harm to served clients"),
     ("slow-disk", "take-out", "harm to served clients, time without writes"),
-    ("power-cut", "take-out", "lost records"),
-    // The same price, and producers at full speed fill the disks sooner.
     ("all-at-once", "all", "failed records, time without writes"),
     ("all-at-once", "take-out", "failed records, time without writes"),
 ];

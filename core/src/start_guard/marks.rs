@@ -1,0 +1,105 @@
+//! What the write-back's marks say about a broker after a power cut, and which replicas should lead before it (ADR 42).
+//!
+//! With ZooKeeper the first broker that registers leads, so one that is behind waits (`start`). With KRaft the broker
+//! that is fenced last leads, so one that is current keeps its old session open for longer (`supervisor::fencing`).
+//!
+//! # Invariant
+//! A broker waits only for a replica that has told a later mark, or none. So brokers never wait in a circle.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::config::WriteBack;
+use crate::model::BrokerId;
+
+use super::copies::PartitionState;
+
+/// A mark may be this much older than the period explains, and two marks this far apart count as equal. It covers a slow
+/// round of the write-back, and the difference between two clocks.
+const TOLERANCE: Duration = Duration::from_secs(5);
+
+/// What one log directory shows of the broker's last run. Times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    /// The broker did not stop cleanly, and the page cache of that run is gone.
+    pub is_cut: bool,
+    /// The last sign of life.
+    pub alive: Option<u64>,
+    /// All records from before this time are on the disk.
+    pub synced: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// There was no power cut, or no write-back.
+    #[default]
+    Unknown,
+    /// The write-back kept up until the cut.
+    Current,
+    /// The disks may lack the records from this time on. An idle disk looks the same.
+    BehindSince(u64),
+}
+
+impl Standing {
+    pub fn of(directories: &[Mark], write_back: WriteBack) -> Standing {
+        let WriteBack::Every(period) = write_back else { return Standing::Unknown };
+        let oldest = directories.iter().filter(|it| it.is_cut).filter_map(|it| it.synced).min();
+        let alive = directories.iter().filter_map(|it| it.alive).max();
+        let (Some(oldest), Some(alive)) = (oldest, alive) else { return Standing::Unknown };
+        if Duration::from_millis(alive.saturating_sub(oldest)) > period + TOLERANCE {
+            Standing::BehindSince(oldest)
+        } else if directories.iter().all(|it| it.synced.is_some()) {
+            Standing::Current
+        } else {
+            Standing::Unknown
+        }
+    }
+
+    pub fn behind_since(self) -> Option<u64> {
+        match self {
+            Standing::BehindSince(time) => Some(time),
+            Standing::Unknown | Standing::Current => None,
+        }
+    }
+}
+
+/// The brokers that Kafka could still elect in the place of `broker`. Where it is the last replica in sync there are
+/// none, and waiting would not help.
+pub(super) fn rivals(broker: BrokerId, partitions: &[PartitionState]) -> BTreeSet<BrokerId> {
+    let contested = partitions.iter().filter(|state| state.in_sync.contains(&broker));
+    contested.flat_map(|state| &state.in_sync).copied().filter(|other| *other != broker).collect()
+}
+
+/// Those of `rivals` that may have more than a broker that is behind since `own`. Some have `told` that they are too.
+pub(super) fn fresher(own: u64, rivals: BTreeSet<BrokerId>, told: &BTreeMap<BrokerId, u64>) -> BTreeSet<BrokerId> {
+    let is_later = |mark: &u64| Duration::from_millis(mark.saturating_sub(own)) > TOLERANCE;
+    rivals.into_iter().filter(|other| told.get(other).is_none_or(is_later)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EACH_SECOND: WriteBack = WriteBack::Every(Duration::from_secs(1));
+
+    fn cut_at_100(synced: Option<u64>) -> Mark {
+        Mark { is_cut: true, alive: Some(100_000), synced: synced.map(|seconds| seconds * 1000) }
+    }
+
+    #[test]
+    fn only_a_mark_that_the_period_does_not_explain_is_behind() {
+        let [fresh, old, unmarked] = [Some(99), Some(75), None].map(cut_at_100);
+        assert_eq!(Standing::of(&[fresh], EACH_SECOND), Standing::Current);
+        assert_eq!(Standing::of(&[fresh, old], EACH_SECOND), Standing::BehindSince(75_000));
+        assert_eq!(Standing::of(&[old], WriteBack::Every(Duration::from_secs(30))), Standing::Current);
+        assert_eq!(Standing::of(&[fresh, unmarked], EACH_SECOND), Standing::Unknown);
+        assert_eq!(Standing::of(&[Mark { is_cut: false, ..old }], EACH_SECOND), Standing::Unknown);
+        assert_eq!(Standing::of(&[old], WriteBack::Off), Standing::Unknown);
+    }
+
+    #[test]
+    fn a_broker_waits_for_a_later_mark_and_for_an_unknown_one() {
+        let told = [(1, 60_000), (2, 78_000), (3, 90_000)].map(|(id, mark)| (BrokerId(id), mark)).into();
+        assert_eq!(fresher(75_000, [1, 2, 3, 4].map(BrokerId).into(), &told), [3, 4].map(BrokerId).into());
+    }
+}

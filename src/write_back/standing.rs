@@ -1,0 +1,55 @@
+//! Reads how far the write-back had got when the power failed. `start_guard::marks` judges that.
+//!
+//! Effects: reads the log directories, `state_dir` and `/sys`. Blocks.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use kafka_node_core::write_back::last_run::LastRun;
+
+use crate::config::Config;
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
+use crate::machine::disks::stamp_of;
+use crate::start_guard::disks::{CLEAN_STOP, HIGH_WATERMARKS, Inventory, LogDirectories};
+use crate::start_guard::marks::{Mark, Standing};
+use crate::start_guard::start::Suspicion;
+
+use super::{kernel, last_run, mark};
+
+/// The supervisor's own start waits this long for the disks.
+const LIMIT: Duration = Duration::from_secs(2);
+
+/// See [`crate::supervisor::Policy::is_current_after_cut`]. A disk that is slow, or shows another loss, is not current.
+pub(crate) fn is_current_after_cut(config: &Config) -> bool {
+    let config = config.clone();
+    let look = spawn(move || {
+        let directories = LogDirectories { usable: config.kafka.log_dirs.clone(), ..LogDirectories::default() };
+        let is_whole = |inventory: Inventory| inventory.suspicion == Suspicion::None;
+        read(&config, &directories.usable) == Standing::Current
+            && Inventory::read(&directories, &config.paths.state_dir).is_ok_and(is_whole)
+    });
+    look.wait(Deadline::after(LIMIT)).unwrap_or(false)
+}
+
+/// The result counts only until the broker runs again.
+pub(crate) fn read(config: &Config, log_dirs: &[PathBuf]) -> Standing {
+    let stored = fs::read(config.paths.state_dir.join(last_run::FILE)).unwrap_or_default();
+    let run: LastRun = serde_json::from_slice(&stored).unwrap_or_default();
+    let of_directory = |directory: &PathBuf| Mark {
+        is_cut: run.cache_of(directory).is_some_and(|cache| cache != kernel::page_cache(directory))
+            && !directory.join(CLEAN_STOP).exists(),
+        alive: stamp_of(directory).max(last_checkpoint(directory)),
+        synced: mark::read(directory),
+    };
+    Standing::of(&Vec::from_iter(log_dirs.iter().map(of_directory)), config.disks.write_back)
+}
+
+/// The probe of a slow disk rests for up to a minute, but Kafka syncs this file every 5 s.
+fn last_checkpoint(directory: &Path) -> Option<u64> {
+    let changed = fs::metadata(directory.join(HIGH_WATERMARKS)).ok()?.modified().ok()?;
+    u64::try_from(changed.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok()
+}
