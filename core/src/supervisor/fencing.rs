@@ -7,7 +7,8 @@
 //!
 //! With KRaft, the broker that is fenced last stays the only one that Kafka elects. After a power cut of all nodes, that
 //! should be a broker whose records were synced (`start_guard::marks`). So its supervisor renews the old session for a
-//! moment, and lets it expire. All other sessions are closed at once, or expire earlier because their nodes are down.
+//! moment. All other sessions are closed at once, or expire earlier because their nodes are down. The renewed one is
+//! closed when all brokers are back, or else expires.
 //!
 //! # States and events
 //! ```text
@@ -15,7 +16,8 @@
 //!                                                      ^-----------------------'  Failed, or no answer
 //! pending --(the broker responds again)--> none
 //! asked --Forbidden--> none: the session expires after its timeout
-//! pending --Probe::Renew--> asked --Renewed--> pending, or after RENEW_FOR none: the session expires
+//! pending --Probe::Renew--> asked --Renewed--> pending, and after RENEW_FOR: left open
+//! left open --Probe::Fetches--> pending if all brokers run; none after LEFT_OPEN_FOR
 //! ```
 //! # Invariants
 //! - Only sessions of runs that are gone, as far as any node can tell, are closed. A late or repeated request cannot
@@ -26,7 +28,8 @@
 use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, SessionId, WaitReason};
 
 use super::event::{Action, Probe};
-use super::policy::{FENCE_AGAIN, FENCE_EAGER, RENEW_FOR};
+use super::fetches::FetchReport;
+use super::policy::{FENCE_AGAIN, FENCE_EAGER, LEFT_OPEN_FOR, RENEW_FOR};
 use super::poll_timer::PollTimer;
 use super::service::Context;
 
@@ -60,6 +63,8 @@ enum Treatment {
     Close,
     /// With the time of the first renewal.
     Renew(Option<Moment>),
+    /// Until this time, the session is closed as soon as all brokers run.
+    LeaveOpen(Moment),
 }
 
 impl Fencing {
@@ -154,6 +159,7 @@ impl Fencing {
             out.probe(match entry.treatment {
                 Treatment::Close => Probe::Fence { ask, session, exited, of: entry.whose.other_node().cloned() },
                 Treatment::Renew(_) => Probe::Renew { ask, session },
+                Treatment::LeaveOpen(_) => Probe::Fetches { ask },
             });
         }
     }
@@ -179,16 +185,39 @@ impl Fencing {
             entry.error = error;
             return self.timer.schedule(now + if after < FENCE_EAGER { FENCE_AGAIN / 5 } else { FENCE_AGAIN });
         }
-        if let (FenceOutcome::Renewed, Treatment::Renew(first)) = (&outcome, &mut entry.treatment)
-            && now.since(*first.get_or_insert(now)) < RENEW_FOR
-        {
-            return self.timer.schedule(now + FENCE_AGAIN);
+        if let (FenceOutcome::Renewed, Treatment::Renew(first)) = (&outcome, &mut entry.treatment) {
+            if now.since(*first.get_or_insert(now)) < RENEW_FOR {
+                self.timer.schedule(now + FENCE_AGAIN);
+            } else {
+                entry.treatment = Treatment::LeaveOpen(now + LEFT_OPEN_FOR);
+            }
+            return;
         }
         self.pending.retain(|entry| entry.session != session);
         if outcome == FenceOutcome::Closed {
             out.say(Notice::Fenced { quorum: out.policy.quorum, whose: whose.clone(), session, after });
         }
         self.forget_run_if_fenced(&whose, out);
+    }
+
+    /// Handles the answer to [`Probe::Fetches`]. A broker that fetches metadata has a supervisor, which has closed or
+    /// renewed its old session by now.
+    pub(super) fn handle_fetches(&mut self, now: Moment, ask: u64, report: Option<&FetchReport>, out: &mut Context) {
+        if !self.timer.is_answer(ask) {
+            return;
+        }
+        self.timer.schedule(now);
+        let Some(entry) = self.pending.iter_mut().find(|entry| Some(entry.session) == self.asked) else { return };
+        let Treatment::LeaveOpen(until) = entry.treatment else { return };
+        if report.is_some_and(|report| report.brokers.iter().all(|(_, last_fetch)| last_fetch.is_some())) {
+            entry.treatment = Treatment::Close;
+        } else if now < until {
+            self.timer.schedule(now + FENCE_AGAIN / 2);
+        } else {
+            let (whose, session) = (entry.whose.clone(), entry.session);
+            self.pending.retain(|entry| entry.session != session);
+            self.forget_run_if_fenced(&whose, out);
+        }
     }
 
     /// When [`Fencing::tick`] next has something to do.

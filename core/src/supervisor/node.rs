@@ -185,7 +185,10 @@ impl Supervisor {
             }
             Event::Machines { ask, answers } => self.handle_machines(now, ask, &answers),
             Event::Challenge { ask, outcome } => self.handle_challenge(now, ask, outcome),
-            Event::Fetches { ask, report } => self.handle_fetches(now, ask, report),
+            Event::Fetches { ask, report } => {
+                self.fencing.handle_fetches(now, ask, report.as_ref(), &mut self.out);
+                self.handle_fetches(now, ask, report);
+            }
             Event::Takeover { ask, outcome } => self.fetches.handle_takeover(now, ask, outcome),
             Event::Token { ask, outcome } => self.token.handle(now, ask, outcome, None, &mut self.out),
             Event::TokenTurn { ask, holder, wait } => {

@@ -170,6 +170,8 @@ pub const FENCE_EAGER: Duration = Duration::from_secs(3);
 /// How long the session from before a power cut is renewed. It then expires this much later than those of absent nodes.
 /// Kafka 4 looks for expired sessions eight times in a timeout, and fences those of one look in any order.
 pub const RENEW_FOR: Duration = Duration::from_secs(2);
+/// By then the renewed session has expired, also with Kafka's default for `broker.session.timeout.ms`.
+pub const LEFT_OPEN_FOR: Duration = Duration::from_secs(9);
 /// How long a stop waits at most until the registration of a crashed broker is removed: the quorum may be gone.
 pub const FENCE_AT_STOP: Duration = Duration::from_secs(5);
 

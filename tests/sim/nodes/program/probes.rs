@@ -234,7 +234,10 @@ impl World {
     fn fetches(&self, node: usize) -> Option<FetchReport> {
         let leader = self.quorum.leader?;
         let last_fetch = |other: usize| {
-            let heartbeat = self.hosts[other].heartbeat;
+            // A broker fetches metadata before it may register.
+            let registers =
+                self.hosts[other].broker.as_ref().is_some_and(|it| it.phase == Phase::Registers && !it.is_frozen);
+            let heartbeat = if registers { self.now } else { self.hosts[other].heartbeat };
             (name(other), (heartbeat >= self.quorum.elected).then(|| to_duration(self.now - heartbeat)))
         };
         Some(FetchReport {
