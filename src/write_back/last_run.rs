@@ -16,7 +16,7 @@ use crate::start_guard::disks::CLEAN_STOP;
 use super::cut::Traces;
 use super::{kernel, mark, state_file, write_errors};
 
-pub(super) const FILE: &str = "last-run";
+const FILE: &str = "last-run";
 /// By log directory, the run of the broker after whose exit the writer has synced all records. It is not a part of
 /// [`FILE`], because another process writes it.
 const SYNCED_RUNS: &str = "synced-runs";
@@ -25,20 +25,26 @@ type SyncedRuns = BTreeMap<PathBuf, u64>;
 
 /// Call it before the next probe of the disks, which overwrites the last sign of life.
 pub(crate) fn note_start(state_dir: &Path, log_dirs: &[PathBuf]) {
-    let synced_runs: SyncedRuns = state_file::read(&state_dir.join(SYNCED_RUNS));
-    let traces = |run: &LastRun, directory: &PathBuf| {
-        let cache = run.cache_of(directory);
-        let has_error = cache.is_some_and(|it| write_errors::has_met(state_dir, &directory.to_string_lossy(), it));
-        let is_synced = directory.join(CLEAN_STOP).exists() || synced_runs.get(directory) == Some(&run.id());
-        Traces {
-            is_cut: cache.is_some_and(|cache| cache != kernel::page_cache(directory)) && (has_error || !is_synced),
-            probed: stamp_of(directory),
-            synced: mark::read(directory),
-            is_left_to_linux: run.is_left_to_linux && !has_error,
-        }
-    };
-    let read_traces = |run: &LastRun| log_dirs.iter().map(|directory| traces(run, directory)).collect();
+    let read_traces = |run: &LastRun| log_dirs.iter().map(|directory| traces(state_dir, run, directory)).collect();
     change(state_dir, |run| run.note_start(read_traces, kernel::own_delay()));
+}
+
+pub(super) fn read(state_dir: &Path) -> LastRun {
+    state_file::read(&state_dir.join(FILE))
+}
+
+/// What `directory` shows of `run`.
+pub(super) fn traces(state_dir: &Path, run: &LastRun, directory: &Path) -> Traces {
+    let synced_runs: SyncedRuns = state_file::read(&state_dir.join(SYNCED_RUNS));
+    let cache = run.cache_of(directory);
+    let has_error = cache.is_some_and(|it| write_errors::has_met(state_dir, &directory.to_string_lossy(), it));
+    let is_synced = directory.join(CLEAN_STOP).exists() || synced_runs.get(directory) == Some(&run.id());
+    Traces {
+        is_cut: cache.is_some_and(|cache| cache != kernel::page_cache(directory)) && (has_error || !is_synced),
+        probed: stamp_of(directory),
+        synced: mark::read(directory),
+        is_left_to_linux: run.is_left_to_linux && !has_error,
+    }
 }
 
 /// The broker is ready, or was adopted. A power cut can take records from the directories `at_risk`.
@@ -52,7 +58,7 @@ pub(crate) fn note_ready(state_dir: &Path, at_risk: &[PathBuf], is_left_to_linux
 
 /// Identifies the run of the broker that was ready last.
 pub(super) fn id(state_dir: &Path) -> u64 {
-    state_file::read::<LastRun>(&state_dir.join(FILE)).id()
+    read(state_dir).id()
 }
 
 /// The broker's `run` is over, and all of its records in `log_dir` are on the disk.

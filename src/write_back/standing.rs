@@ -8,17 +8,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use kafka_node_core::write_back::last_run::LastRun;
-
 use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
-use crate::machine::disks::stamp_of;
-use crate::start_guard::disks::{CLEAN_STOP, HIGH_WATERMARKS, Inventory, LogDirectories};
+use crate::start_guard::disks::{HIGH_WATERMARKS, Inventory, LogDirectories};
 use crate::start_guard::marks::{Mark, Standing};
 use crate::start_guard::start::Suspicion;
 
-use super::{kernel, last_run, mark};
+use super::cut::Traces;
+use super::last_run;
 
 /// The supervisor's own start waits this long for the disks.
 const LIMIT: Duration = Duration::from_secs(2);
@@ -37,13 +35,11 @@ pub(crate) fn is_current_after_cut(config: &Config) -> bool {
 
 /// The result counts only until the broker runs again.
 pub(crate) fn read(config: &Config, log_dirs: &[PathBuf]) -> Standing {
-    let stored = fs::read(config.paths.state_dir.join(last_run::FILE)).unwrap_or_default();
-    let run: LastRun = serde_json::from_slice(&stored).unwrap_or_default();
-    let of_directory = |directory: &PathBuf| Mark {
-        is_cut: run.cache_of(directory).is_some_and(|cache| cache != kernel::page_cache(directory))
-            && !directory.join(CLEAN_STOP).exists(),
-        alive: stamp_of(directory).max(last_checkpoint(directory)),
-        synced: mark::read(directory),
+    let state_dir = &config.paths.state_dir;
+    let run = last_run::read(state_dir);
+    let of_directory = |directory: &PathBuf| {
+        let Traces { is_cut, probed, synced, .. } = last_run::traces(state_dir, &run, directory);
+        Mark { is_cut, alive: probed.max(last_checkpoint(directory)), synced }
     };
     Standing::of(&Vec::from_iter(log_dirs.iter().map(of_directory)), config.disks.write_back)
 }
