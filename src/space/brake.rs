@@ -66,7 +66,7 @@ pub(crate) async fn change(config: &Config, change: Change) -> Result<(), String
     // The first batch has the default quotas. The next look finds the rest incomplete.
     let may_stop = |step: &Changes| {
         batches += usize::from(ends_batch(step));
-        ends_batch(step) && batches >= 2 && enough.is_over()
+        change.may_pause() && ends_batch(step) && batches >= 2 && enough.is_over()
     };
     quota_store::write(config, Via::Broker, &steps, deadline, may_stop).await
 }
@@ -142,8 +142,8 @@ fn limit(settings: &BTreeMap<String, String>, check: Duration) -> Option<Limit> 
     // A tiered segment stays until its upload has worked.
     let is_tiered = settings.get("remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
     let bytes = number("retention.bytes")?.checked_add(number("segment.bytes")?)?;
-    let delay = check.checked_add(Duration::from_millis(number("file.delete.delay.ms")?))?;
-    (deletes && !is_tiered).then_some(Limit { bytes, delay })
+    let delay = Duration::from_millis(number("file.delete.delay.ms")?);
+    (deletes && !is_tiered).then_some(Limit { bytes, check, delay })
 }
 
 #[cfg(test)]
@@ -162,7 +162,10 @@ mod tests {
             ];
             limit(&usual.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(), RETENTION_CHECK)
         };
-        assert_eq!(with("remote.storage.enable", "false"), Some(Limit { bytes: 600, delay: Duration::from_secs(360) }));
+        assert_eq!(
+            with("remote.storage.enable", "false"),
+            Some(Limit { bytes: 600, check: RETENTION_CHECK, delay: Duration::from_secs(60) })
+        );
         assert_eq!(
             [with("retention.bytes", "-1"), with("cleanup.policy", "compact"), with("remote.storage.enable", "true")],
             [None; 3]

@@ -50,7 +50,7 @@ pub(super) struct Disk {
     pub growth: Growth,
     /// XFS derives its number of inodes from the free space, so the forecast counts the used ones against the highest.
     most_inodes: u64,
-    /// For how many samples in a row it was about to be full. One large file makes one.
+    /// For how many samples in a row it was about to be full.
     endangered_for: u8,
     /// How fast it filled when the brake came on; `None` without a brake.
     unbraked_rate: Option<f64>,
@@ -190,7 +190,12 @@ impl Disk {
     /// that the brake keeps anyway.
     pub(super) fn smaller_reserve(&self) -> Option<u64> {
         let rest = (self.last_room() / 2.0) as u64;
-        (self.sample.kept_reserve() > rest / 8 * 9 && self.endangered_for >= 2).then_some(rest)
+        (self.sample.kept_reserve() > rest / 8 * 9).then_some(rest)
+    }
+
+    /// Whether it is about to be full, by more than one large file.
+    pub(super) fn keeps_filling(&self) -> bool {
+        self.endangered_for >= 2
     }
 
     /// The rates and forecasts continue as if that room had always been free.

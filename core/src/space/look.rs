@@ -49,7 +49,8 @@ pub struct Replica {
 pub struct Limit {
     /// The size at which its oldest segment may go: `retention.bytes` and `segment.bytes`.
     pub bytes: u64,
-    /// The longest time from then until its file is deleted.
+    /// The longest time from then until the broker drops that segment, and from then until it deletes the file.
+    pub check: Duration,
     pub delay: Duration,
 }
 

@@ -55,6 +55,10 @@ pub fn step(setting: ReserveSize, found: Found, room: Room, may_create: bool) ->
         Found::Released if is_off && fits => Step::Remove,
         Found::Released if fits => Step::Make(wanted),
         Found::Nothing if is_ample && !is_off => Step::Make(wanted),
+        // One that was cut down returns as soon as no warning would tell of that.
+        Found::Kept(bytes) if fits && bytes < wanted / 8 * 7 && left >= (2 * wanted).max(room.size / 20) => {
+            Step::Make(wanted)
+        }
         // The size of some file systems varies a little.
         Found::Kept(bytes) if is_ample && bytes.abs_diff(wanted) > wanted / 8 => Step::Make(wanted),
         Found::Nothing | Found::Kept(_) | Found::Released => Step::Leave,

@@ -141,23 +141,30 @@ impl Watched {
     fn begin(&mut self, now: Moment, need: Need, written: (&Traffic, &[&Replica]), may_act: bool) -> Option<Demand> {
         let disk = &self.disk;
         let inflow = disk.inflow();
-        let reserve = if may_act && !self.is_reserve_stuck { disk.sample.kept_reserve() as f64 } else { 0.0 };
-        let room = disk.room() + reserve;
         let last_chance = disk.last_chance(inflow);
         // If mostly other files or a replica that catches up fill it, the brake cannot help.
-        if room >= last_chance || inflow < disk.bytes.lasting_rate() / 4.0 {
+        if disk.room() >= last_chance || inflow < disk.bytes.lasting_rate() / 4.0 {
+            return None;
+        }
+        let reserve = if may_act && !self.is_reserve_stuck { disk.sample.kept_reserve() as f64 } else { 0.0 };
+        self.smaller_reserve = if reserve > 0.0 { disk.smaller_reserve() } else { None };
+        let keep = disk.keep(inflow);
+        // What stays of the reserve is a part of the room that the brake keeps.
+        let stays = self.smaller_reserve.map_or(reserve, |bytes| bytes as f64);
+        let kept_as_reserve = stays.min(keep / 2.0);
+        if disk.room() + (reserve - stays) + kept_as_reserve >= last_chance {
             return None;
         }
         // A brake would keep a partition below the size at which Kafka deletes.
         let (traffic, replicas) = written;
-        let left_at_peak = room - traffic.growth_within(last_chance / inflow, replicas);
+        let left_at_peak = disk.room() + reserve - traffic.growth_within(last_chance / inflow, replicas);
         if left_at_peak > 0.0 {
-            let is_needed_at_peak = left_at_peak < reserve && reserve > MIB as f64 && disk.room() < reserve;
-            self.smaller_reserve = is_needed_at_peak.then_some((reserve / 2.0) as u64);
+            if left_at_peak < stays && stays > MIB as f64 && disk.room() < stays {
+                self.smaller_reserve = Some((stays / 2.0) as u64);
+            }
             return None;
         }
-        let keep = disk.keep(inflow);
-        Demand::begin(now, disk, need, (keep - reserve).max(keep / 2.0))
+        Demand::begin(now, disk, need, keep - kept_as_reserve)
     }
 
     fn shrink_reserve(&mut self, site: &mut impl Site) {
@@ -170,6 +177,11 @@ impl Watched {
 }
 
 impl Change {
+    /// The brake counts as its lowest quota. So it may be lowered in parts, but rises only as a whole.
+    pub fn may_pause(self) -> bool {
+        self.to.rate().is_some_and(|to| self.from.rate().is_none_or(|from| to <= from))
+    }
+
     /// The requests for the `quotas` as they are now; none if another node has changed the brake meanwhile.
     pub fn steps(self, quotas: &Quotas, clock: u64) -> Vec<Changes> {
         let is_unchanged = Brake::of(quotas) == self.from && quotas::last_braking(quotas) == self.braking;
@@ -266,8 +278,8 @@ impl Watch {
             if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
                 self.rooms_made = self.rooms_made.wrapping_add(1);
             }
-            if self.circumstances.may_brake && !watched.is_reserve_stuck {
-                watched.smaller_reserve = disk.smaller_reserve().or(watched.smaller_reserve);
+            if self.circumstances.may_brake && !watched.is_reserve_stuck && disk.keeps_filling() {
+                watched.smaller_reserve = watched.smaller_reserve.or(disk.smaller_reserve());
             }
             if disk.is_released() {
                 watched.ordered_until = if disk.sample.is_overruled { now } else { now + PAUSE };
@@ -345,11 +357,9 @@ impl Watch {
         let from = look.quotas.as_ref().ok()?.brake;
         self.is_new &= look.replicas.is_none() && self.inherits();
         let to = self.target(now, look);
-        (to != from || (self.quotas.is_incomplete && self.demand(now).is_some())).then_some(Change {
-            from,
-            braking: self.quotas.braking,
-            to,
-        })
+        // A raise that was interrupted looks incomplete too, and must not be undone.
+        let must_complete = self.quotas.is_incomplete && self.demand(now).is_some_and(|own| Some(own) <= from.rate());
+        (to != from || must_complete).then_some(Change { from, braking: self.quotas.braking, to })
     }
 
     fn judge_disks(&mut self, now: Moment, look: &Look) {

@@ -123,10 +123,11 @@ impl At<'_> {
         let Some(image) = self.world.image() else { return Vec::new() };
         let each = image.partitions.iter().enumerate().filter_map(|(index, partition)| {
             let Retention { segment, bytes, .. } = partition.retention;
-            let delay = Duration::from_nanos(self.world.cluster.retention_check + self.world.cluster.delete_delay);
+            let check = Duration::from_nanos(self.world.cluster.retention_check);
+            let delay = Duration::from_nanos(self.world.cluster.delete_delay);
             let me = broker_id(self.node);
             Some(Replica {
-                limit: bytes.map(|bytes| Limit { bytes: bytes + segment, delay }),
+                limit: bytes.map(|bytes| Limit { bytes: bytes + segment, check, delay }),
                 is_in_sync: partition.state.in_sync.contains(&me) && image.is_alive(me),
                 partition: partition.state.id.clone(),
                 directory: path(machine.place(index)),

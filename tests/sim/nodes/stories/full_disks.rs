@@ -467,3 +467,41 @@ fn the_reserve_gives_way_to_a_peak_that_fits_only_without_it_and_returns_later()
     make_room(&mut world, MIN);
     assert_eq!(world.hosts[0].disks[0].reserve, Found::Kept(256 * MIB), "{world}");
 }
+
+/// Disks of 100 GB with their reserves, and `free` bytes beside those.
+fn with_reserves(cluster: Cluster, free: u64) -> World {
+    let mut world = World::started(&Cluster { settings: "", ..cluster }, 0);
+    world.go(&[Pass(10 * SEC), Step::Preload("orders", 90 * GIB, 0)]);
+    world.go(&[0, 1, 2].map(|node| Step::Leave(node, GIB + free)));
+    world
+}
+
+#[test]
+fn a_trickle_is_braked_although_the_rest_of_the_reserve_would_hold_it_for_long() {
+    let mut world = with_reserves(cluster(0, 100 * GIB), 20 * MIB);
+    world.go(&producers(1, 120 * 1024));
+    world.wait(140 * MIN);
+    assert_eq!(dead_and_brakings(&world), (0, 1), "{world}");
+}
+
+#[test]
+fn bursts_get_the_room_of_the_reserve_and_then_the_brake() {
+    let mut world = with_reserves(cluster(0, 100 * GIB), 400 * MIB);
+    for _ in 0..24 {
+        world.go(&[
+            Produce(Client { total: Some(60 * MIB), ..Client::java("batch", "orders", 60 * MIB) }),
+            Pass(20 * SEC),
+        ]);
+    }
+    assert!(all_live(&world) && world.counts.brakings > 0, "{world}");
+}
+
+/// The disk is fullest a minute after the check, when Kafka no longer counts the segments that are about to go.
+#[test]
+fn a_peak_by_retention_bytes_is_not_braked_with_the_delays_of_kafka() {
+    let cluster = Cluster { delete_delay: MIN, ..with_retention(cluster(0, 100 * GIB), 5 * MIN, 16 * MIB) };
+    let mut world = filling(&cluster, 0, 1720 * MIB, 1, 4 * MIB);
+    keep_size(&mut world, 0);
+    world.wait(30 * MIN);
+    assert_eq!(dead_and_brakings(&world), (0, 0), "{world}");
+}

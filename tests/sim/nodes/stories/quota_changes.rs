@@ -35,6 +35,13 @@ fn many_users_do_not_delay_the_default_quota_and_none_is_saved_twice() {
 }
 
 #[test]
+fn a_raise_never_pauses_half_way() {
+    let [low, high] = [Rate::CRAWL, Rate::up_to(1 << 20)].map(Brake::On);
+    let changes = [(Brake::Off, high), (high, low), (low, low), (low, high), (low, Brake::Lifted)];
+    assert_eq!(changes.map(|(from, to)| Change { from, braking: 0, to }.may_pause()), [true, true, true, false, false]);
+}
+
+#[test]
 fn a_clean_up_spares_what_the_next_braking_has_just_saved() {
     let go = |quotas: &mut Quotas, target| write(quotas, &steps(quotas, target, 0));
     let before = Quotas::from([(Entity::client("p0"), 1e8)]);
