@@ -13,3 +13,4 @@ mod traffic;
 mod trend;
 mod warnings;
 pub mod watch;
+mod watched;

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{BrakeFacts, BrokerId, DiskUse, MIB, Moment, Shortage};
+use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Shortage};
 
 use super::demand::{Demand, PAUSE};
-use super::disk::{Disk, HOLD, Sample};
+use super::disk::{HOLD, Sample};
 use super::growth::Growth;
-use super::look::{Look, Need, Place, QuotasSeen, Replica};
+use super::look::{Look, Need, Place, QuotasSeen};
 use super::quotas::{self, Brake, Changes, Quotas, Rate};
 use super::traffic::Traffic;
 use super::warnings;
+use super::watched::Watched;
 
 /// The time between two looks in danger, while another node brakes, for a forecast, and for a disk that is only full.
 const HASTY: Duration = Duration::from_secs(1);
@@ -109,71 +110,6 @@ pub struct Watch {
     /// When to remove a throttle, and the pause after a failure; `None` if there is none.
     throttle_due: Option<(Moment, Duration)>,
     rooms_made: u32,
-}
-
-#[derive(Debug)]
-struct Watched {
-    disk: Disk,
-    demand: Option<Demand>,
-    /// An operator's rescue overrides the switch until then.
-    ordered_until: Moment,
-    /// The quorum, or a partition, for which the cluster needs the disk.
-    needed_by: Option<String>,
-    /// The size that its reserve must get now.
-    smaller_reserve: Option<u64>,
-    /// The reserve could not be cut, so it is no room.
-    is_reserve_stuck: bool,
-}
-
-impl Watched {
-    fn new() -> Watched {
-        Watched {
-            disk: Disk::new(),
-            demand: None,
-            ordered_until: Moment::ZERO,
-            needed_by: None,
-            smaller_reserve: None,
-            is_reserve_stuck: false,
-        }
-    }
-
-    /// A demand begins if the producers are about to fill the disk, and would also without its reserve.
-    fn begin(&mut self, now: Moment, need: Need, written: (&Traffic, &[&Replica]), may_act: bool) -> Option<Demand> {
-        let disk = &self.disk;
-        let inflow = disk.inflow();
-        let last_chance = disk.last_chance(inflow);
-        // If mostly other files or a replica that catches up fill it, the brake cannot help.
-        if disk.room() >= last_chance || inflow < disk.bytes.lasting_rate() / 4.0 {
-            return None;
-        }
-        let reserve = if may_act && !self.is_reserve_stuck { disk.sample.kept_reserve() as f64 } else { 0.0 };
-        self.smaller_reserve = if reserve > 0.0 { disk.smaller_reserve() } else { None };
-        let keep = disk.keep(inflow);
-        // What stays of the reserve is a part of the room that the brake keeps.
-        let stays = self.smaller_reserve.map_or(reserve, |bytes| bytes as f64);
-        let kept_as_reserve = stays.min(keep / 2.0);
-        if disk.room() + (reserve - stays) + kept_as_reserve >= last_chance {
-            return None;
-        }
-        // A brake would keep a partition below the size at which Kafka deletes.
-        let (traffic, replicas) = written;
-        let left_at_peak = disk.room() + reserve - traffic.growth_within(last_chance / inflow, replicas);
-        if left_at_peak > 0.0 {
-            if left_at_peak < stays && stays > MIB as f64 && disk.room() < stays {
-                self.smaller_reserve = Some((stays / 2.0) as u64);
-            }
-            return None;
-        }
-        Demand::begin(now, disk, need, keep - kept_as_reserve)
-    }
-
-    fn shrink_reserve(&mut self, site: &mut impl Site) {
-        let Some(bytes) = self.smaller_reserve.take() else { return };
-        match site.shrink_reserve(&self.disk.sample.paths, bytes) {
-            Ok(()) => self.disk.note_smaller_reserve(bytes),
-            Err(_) => self.is_reserve_stuck = true,
-        }
-    }
 }
 
 impl Change {
