@@ -14,6 +14,7 @@ use crate::machine::deadline::Deadline;
 use crate::start_guard::disks::{HIGH_WATERMARKS, Inventory, LogDirectories};
 use crate::start_guard::marks::{Mark, Standing};
 use crate::start_guard::start::Suspicion;
+use crate::supervisor::FetchReport;
 
 use super::cut::Traces;
 use super::last_run;
@@ -23,6 +24,10 @@ const LIMIT: Duration = Duration::from_secs(2);
 
 /// See [`crate::supervisor::Policy::is_current_after_cut`]. A disk that is slow, or shows another loss, is not current.
 pub(crate) fn is_current_after_cut(config: &Config) -> bool {
+    // Without that report, the renewed session would stay open for its whole timeout.
+    if !FetchReport::is_possible(config) {
+        return false;
+    }
     let config = config.clone();
     let look = spawn(move || {
         let directories = LogDirectories { usable: config.kafka.log_dirs.clone(), ..LogDirectories::default() };

@@ -33,8 +33,9 @@ use super::partition::Unsynced;
 use super::risk::Progress;
 use super::{kernel, last_run, mark, write_errors};
 
-/// The oldest mark of all log directories and replicas is the time that `why` names, so that of an idle one moves too.
-const IDLE_MARK_EVERY: Duration = Duration::from_secs(60);
+/// After a cut the oldest mark is the time that `why` names, and says whether the broker is behind. So that of an idle
+/// directory moves too, within the tolerance of `start_guard::marks`.
+const IDLE_MARK_EVERY: Duration = Duration::from_secs(4);
 /// For the syncs after a broker's unclean exit, which are outside of the budget. The supervisor waits a second.
 const LAST_SYNCS_WITHIN: Duration = Duration::from_millis(700);
 /// A broker that was killed together with the supervisor needs some time to exit.

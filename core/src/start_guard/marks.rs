@@ -36,7 +36,7 @@ pub enum Standing {
     Unknown,
     /// The write-back kept up until the cut.
     Current,
-    /// The disks may lack the records from this time on. An idle disk looks the same.
+    /// The disks may lack the records from this time on.
     BehindSince(u64),
 }
 
@@ -73,7 +73,12 @@ pub(super) fn rivals(broker: BrokerId, partitions: &[PartitionState]) -> BTreeSe
 /// Those of `rivals` that may have more than a broker that is behind since `own`. Some have `told` that they are too.
 pub(super) fn fresher(own: u64, rivals: BTreeSet<BrokerId>, told: &BTreeMap<BrokerId, u64>) -> BTreeSet<BrokerId> {
     let is_later = |mark: &u64| Duration::from_millis(mark.saturating_sub(own)) > TOLERANCE;
-    rivals.into_iter().filter(|other| told.get(other).is_none_or(is_later)).collect()
+    // Equal marks mean that the budget of writes has stretched the period, and then it has on a silent node too.
+    let has_equal = rivals
+        .iter()
+        .filter_map(|other| told.get(other))
+        .any(|mark| Duration::from_millis(mark.abs_diff(own)) <= TOLERANCE);
+    rivals.into_iter().filter(|other| told.get(other).map_or(!has_equal, is_later)).collect()
 }
 
 #[cfg(test)]
@@ -98,8 +103,9 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_waits_for_a_later_mark_and_for_an_unknown_one() {
+    fn a_broker_waits_for_a_later_mark_and_for_an_unknown_one_unless_another_is_equal() {
         let told = [(1, 60_000), (2, 78_000), (3, 90_000)].map(|(id, mark)| (BrokerId(id), mark)).into();
-        assert_eq!(fresher(75_000, [1, 2, 3, 4].map(BrokerId).into(), &told), [3, 4].map(BrokerId).into());
+        assert_eq!(fresher(75_000, [1, 3, 4].map(BrokerId).into(), &told), [3, 4].map(BrokerId).into());
+        assert_eq!(fresher(75_000, [1, 2, 3, 4].map(BrokerId).into(), &told), [BrokerId(3)].into());
     }
 }

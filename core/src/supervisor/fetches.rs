@@ -40,16 +40,16 @@ pub struct FetchReport {
 }
 
 impl FetchReport {
-    /// `None` if the controller has no majority now. Also during a migration, when a broker may use ZooKeeper, and if the
-    /// operator wants brokers to outlast longer silences.
+    /// Not during a migration, when a broker may use ZooKeeper, nor if the operator wants brokers to outlast longer silences.
+    pub fn is_possible(config: &Config) -> bool {
+        matches!(config.kind, ClusterKind::Kraft { .. }) && !is_patient(config)
+    }
+
+    /// `None` if the controller has no majority now.
     pub fn of(quorum: &QuorumSeen, config: &Config) -> Option<FetchReport> {
         let fetches = |voter: &&ReplicaSeen| voter.fetched_ago.is_some_and(|ago| ago <= FETCHES_WITHIN);
         let has_majority = quorum.voters.iter().filter(fetches).count() * 2 > quorum.voters.len();
-        if !has_majority
-            || quorum.high_watermark < 0
-            || !matches!(config.kind, ClusterKind::Kraft { .. })
-            || is_patient(config)
-        {
+        if !has_majority || quorum.high_watermark < 0 || !FetchReport::is_possible(config) {
             return None;
         }
         // A node with a new disk is listed twice.
