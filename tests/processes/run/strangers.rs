@@ -337,9 +337,14 @@ fn one_server_without_a_quorum_starts_no_new_machine_that_has_seen_an_open_broke
     until("waiting", have_decided, || nodes[0].log());
 }
 
+/// The supervisor's probe keeps its connection, so each needs a thread.
+fn lead_each(stream: TcpStream) -> io::Result<()> {
+    thread::Builder::new().spawn(move || lead_alone(stream, 1003)).map(drop)
+}
+
 #[test]
 fn one_leader_without_a_proof_starts_no_empty_controller_of_a_static_quorum() {
-    serve_in(54, 3, CONTROLLER_PORT, |stream| lead_alone(stream, 1003));
+    serve_in(54, 3, CONTROLLER_PORT, lead_each);
     let mut node = new_controller(54, "static", true);
     node.run();
     assert_waits(&node, "a quorum is reported only by n3,");
@@ -347,10 +352,7 @@ fn one_leader_without_a_proof_starts_no_empty_controller_of_a_static_quorum() {
 
 #[test]
 fn one_controller_is_enough_for_a_dynamic_quorum_that_grows_and_without_the_key() {
-    serve_in(55, 3, CONTROLLER_PORT, |stream| {
-        thread::spawn(move || lead_alone(stream, 1003));
-        Ok(())
-    });
+    serve_in(55, 3, CONTROLLER_PORT, lead_each);
     for (quorum, has_key) in [("dynamic", true), ("static", false)] {
         let mut node = new_controller(55, quorum, has_key);
         node.run();
