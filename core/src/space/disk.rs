@@ -50,8 +50,8 @@ pub(super) struct Disk {
     pub growth: Growth,
     /// XFS derives its number of inodes from the free space, so the forecast counts the used ones against the highest.
     most_inodes: u64,
-    /// For how many samples in a row it was about to be full.
-    endangered_for: u8,
+    /// How many samples have shown a dangerous fall since it is about to be full. A replica catches up in bursts.
+    steep_falls: u8,
     /// How fast it filled when the brake came on; `None` without a brake.
     unbraked_rate: Option<f64>,
 }
@@ -86,7 +86,7 @@ impl Disk {
             inodes: Trend::new(3),
             growth: Growth::default(),
             most_inodes: 0,
-            endangered_for: 0,
+            steep_falls: 0,
             unbraked_rate: None,
         }
     }
@@ -96,8 +96,11 @@ impl Disk {
         self.most_inodes = self.most_inodes.max(sample.inodes);
         self.inodes.add(now, self.most_inodes - sample.inodes.saturating_sub(sample.free_inodes));
         self.sample = sample;
-        let is_endangered = self.is_endangered_by(self.bytes.lasting_rate());
-        self.endangered_for = if is_endangered { self.endangered_for.saturating_add(1) } else { 0 };
+        if self.is_endangered_by(self.bytes.lasting_rate()) {
+            self.steep_falls = self.steep_falls.saturating_add(1);
+        } else if !self.is_endangered_by(self.bytes.rate()) {
+            self.steep_falls = 0;
+        }
         self.unbraked_rate = is_braked.then(|| self.unbraked_rate.unwrap_or(self.bytes.rate()));
     }
 
@@ -195,7 +198,7 @@ impl Disk {
 
     /// Whether it is about to be full, by more than one large file.
     pub(super) fn keeps_filling(&self) -> bool {
-        self.endangered_for >= 2
+        self.steep_falls >= 2
     }
 
     /// The rates and forecasts continue as if that room had always been free.
