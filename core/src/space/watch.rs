@@ -282,7 +282,11 @@ impl Watch {
             // Values that were saved later are cleaned up later.
             let was_saved_again = quotas.brake == Brake::Lifted && quotas.braking != self.quotas.braking;
             if quotas.brake != self.quotas.brake || was_saved_again {
-                self.quotas_since = now;
+                // Another node's simultaneous, smaller step must not delay the next one.
+                let was_overwritten = self.demand(now).zip(quotas.brake.rate()).is_some_and(|(own, quota)| own < quota);
+                if !was_overwritten || self.quotas.brake.rate().is_none() {
+                    self.quotas_since = now;
+                }
                 self.too_low_since = None;
             }
             self.quotas = quotas.clone();
