@@ -1,4 +1,4 @@
-//! The one list of what kafka-node does by itself, and whether each of these actions acts or only reports.
+//! The one list of the automatic actions of kafka-node, and whether each acts or only reports.
 //!
 //! `Supervisor::mode` answers that for the present moment. No other code reads the watchdog's switch to decide.
 

@@ -40,7 +40,7 @@ pub struct Past {
     pub has_outdated_controller: bool,
 }
 
-/// Decides everything that one node does by itself.
+/// Decides all automatic actions of one node.
 #[derive(Debug)]
 pub struct Node {
     pub(super) supervisor: Supervisor,

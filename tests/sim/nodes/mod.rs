@@ -1,4 +1,4 @@
-//! The world of whole nodes: the real `Node` of one to five machines, with all that it does by itself.
+//! The world of whole nodes: the real `Node` of one to five machines, with all of its automatic actions.
 //!
 //! | folder | has |
 //! | --- | --- |

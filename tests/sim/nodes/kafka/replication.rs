@@ -118,7 +118,7 @@ impl World {
             self.check_truncation(follower, leader, index, common)?;
             self.hosts[follower].machine.open(index).truncate(common);
         }
-        // It begins anew where retention has left the leader's log.
+        // The replica starts again at the first offset that the leader still has.
         let from = common.max(start);
         let room = self.hosts[follower].room_in_cache(index, partition.syncs).min(self.cluster.fetch_speed / TICKS);
         let bytes = self.fit(follower, index, room.min(end - from));

@@ -130,7 +130,7 @@ impl World {
         self.hosts[0].config.nodes.iter().position(|it| it.name == *other).expect("a node")
     }
 
-    /// A KRaft broker waits for the end of its former session by itself.
+    /// A KRaft broker waits until its former session has ended.
     fn registration(&self, node: usize) -> RegistrationOutcome {
         match self.readable().map(|image| image.sessions[node]) {
             _ if self.cluster.kind.is_kraft() => RegistrationOutcome::Absent,
