@@ -110,7 +110,10 @@ impl<'a> Cluster<'a> {
             return serde_json::from_value(znode["config"].clone()).expect("settings");
         }
         let levels = self.client(BrokerId(id)).settings(&[resource], &keys, LIMIT).await.expect("settings").remove(0);
-        if is_topic { levels.topic } else { levels.broker }
+        let mut settings = if is_topic { levels.topic } else { levels.broker };
+        // A cordon that was removed stays as an empty list.
+        settings.retain(|key, value| key != Key::Cordon.name() || !value.is_empty());
+        settings
     }
 
     /// The settings of the topic and of the brokers that stay.

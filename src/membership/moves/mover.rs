@@ -136,8 +136,12 @@ impl Cluster {
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
         match effect {
             Effect::Save(_) => Ok(()),
-            Effect::Alter(alterations) => self.alter(config, store, &alterations, |_| false).await,
-            Effect::Restore(alterations) => self.alter(config, store, &alterations, KafkaError::is_refusal).await,
+            Effect::Alter(alterations) => {
+                self.alter(config, store, &with_empty_cordons(config, alterations), |_| false).await
+            }
+            Effect::Restore(alterations) => {
+                self.alter(config, store, &with_empty_cordons(config, alterations), KafkaError::is_refusal).await
+            }
             Effect::Cordon(alteration) => {
                 if let Err(error) = self.alter(config, store, &[alteration], |_| false).await {
                     tracing::debug!(error, "cannot cordon log directories");
@@ -185,6 +189,20 @@ impl Cluster {
     pub(super) fn broker(&self, id: BrokerId) -> Option<Lent> {
         Some(self.kept.lend(self.client.connector(), self.metadata.brokers.get(&id)?))
     }
+}
+
+/// Stores an empty list in place of deleting the cordon of a broker that stays. Each release with cordons could bring a
+/// deleted one back at the next start (`KafkaFault::RevivesSettings`): the broker would get no new partition, or with the
+/// name of a removed directory ignore all changes of the cluster's defaults. An empty list would hide one in the file.
+fn with_empty_cordons(config: &Config, mut alterations: Vec<Alteration>) -> Vec<Alteration> {
+    let key = Key::Cordon.name();
+    for node in config.nodes.iter().filter(|node| node.properties.iter().all(|it| it.key != key)) {
+        let own = alterations.iter_mut().filter(|it| node.roles.kafka && it.resource == Resource::Broker(node.broker));
+        for cordon in own.filter_map(|it| it.values.get_mut(key)) {
+            cordon.get_or_insert_default();
+        }
+    }
+    alterations
 }
 
 /// Changes the settings of a broker that is down. It reads them at its next start.

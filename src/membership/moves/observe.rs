@@ -330,7 +330,9 @@ impl Cluster {
         let answers = self.ask_each(|id| observed.is_up(id), describe).await?.into_iter().map(|(_, answer)| answer);
         let answers = answers.collect::<Result<Vec<_>, _>>().map_err(|error| error.to_string())?;
         for (resource, levels) in answers.into_iter().flatten() {
-            let settings = if matches!(resource, Resource::Topic(_)) { levels.topic } else { levels.broker };
+            let mut settings = if matches!(resource, Resource::Topic(_)) { levels.topic } else { levels.broker };
+            // That is how the mover removes a cordon.
+            settings.retain(|key, value| key != Key::Cordon.name() || !value.is_empty());
             // Each broker answers from its own copy, and an old value of kafka-node must not pass for the operator's.
             if *values.entry(resource.clone()).or_insert_with(|| settings.clone()) != settings
                 && !disputed.contains(&resource)
