@@ -15,7 +15,8 @@ use crate::checks::{DATA_LOG_DIR, DirectoryState, PeerPort, Weight, data_directo
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::preconditions::security_phase::with_all_ports;
-use crate::config::{Config, METADATA_DIR, Running, StartedWith, has_both_roles};
+use crate::config::{Config, METADATA_DIR, Running, StartedWith, has_both_roles, pairs};
+use crate::jvm::former::Record;
 use crate::jvm::pending::compare;
 use crate::jvm::{RunFile, find_process, started};
 use crate::machine::background::spawn_blocking;
@@ -27,13 +28,14 @@ use crate::membership::ensemble::server_data;
 use crate::membership::had_replicas;
 use crate::model::ObjectionCode::{FilesInvalid, MetadataDirectoryRemoved, NodeNotExamined, NodeUnresolved};
 use crate::model::Role;
+use crate::model::settings::Settings;
 use crate::plan::Plan;
+use crate::plan::deletion::is_retention;
 use crate::plan::diff::{Difference, OPTION};
 use crate::plan::properties::parse;
 use crate::preflight::{self, Examiner, Occasion, Summary, plan_here};
 use crate::workflow::setup::RootUnit;
 
-use super::irreversible::is_retention;
 use super::report::{NodeReport, Restart};
 use super::unchecked;
 
@@ -118,14 +120,21 @@ pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         runs: Role::ALL.into_iter().filter(runs).collect(),
         ids,
         had_replicas: Some(had_replicas::is_marked(state_dir)),
-        retention: (running.jvm(Role::Kafka))
-            .map(|broker| broker.properties.iter().filter(|(key, _)| is_retention(key)).cloned().collect()),
+        retention: retention(loaded, running),
         server_lines: lines.filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone()))).collect(),
         kafka: release.or(installed.kafka).unwrap_or_default(),
         zookeeper: installed.zookeeper.filter(|_| loaded.uses_zookeeper()).unwrap_or_default(),
         servers: running.jvm(Role::ZooKeeper).map(|server| servers(server, node.my_id.0)).unwrap_or_default(),
         ..NodeReport::default()
     }
+}
+
+/// The properties that decide what this node's broker deletes: those with which it runs, or was last ready. Blocks.
+pub(super) fn retention(loaded: &Config, running: &Running) -> Option<Settings> {
+    let last_ready =
+        || Some(pairs(&Record::read(&loaded.paths.state_dir, Role::Kafka)?.config(loaded)?.this_node().properties));
+    let properties = running.jvm(Role::Kafka).map(|broker| broker.properties.clone()).or_else(last_ready)?;
+    Some(properties.into_iter().filter(|(key, _)| is_retention(key)).collect())
 }
 
 /// Reads the data with which the JVMs that are down would start.

@@ -22,6 +22,7 @@ use super::begin::Planner;
 use super::document::ApplyDoc;
 use super::inquiry;
 use super::planning::{Known, Planned, Request, plan};
+use super::securing::users;
 use super::stage::Stage;
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -50,6 +51,7 @@ impl Planner for RealPlanner<'_> {
         let running = observed.as_ref().map(moves::running).unwrap_or_default();
         let known = Known { reports, quorum, layout: observed.map(|it| it.layout), running, doc, seen };
         let mut planned = plan(&files.with_members(None), request, &known)?;
+        planned.irreversible.extend(users::lost_by(self.config, planned.stages.iter().map(|it| &it.0)).await);
         let goal = planned
             .stages
             .iter()

@@ -16,6 +16,7 @@ use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
+use crate::jvm::started;
 use crate::machine::node_config::load_in_phase;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
@@ -30,6 +31,7 @@ use crate::workflow::setup::{NodeSetup, RootUnit};
 use crate::workflow::worker::{self, Outcome};
 
 use super::document::{ApplyDoc, Change, EDITED};
+use super::irreversible;
 use super::securing::node as securing;
 use super::servers;
 use super::tasks::{self, Action};
@@ -53,7 +55,13 @@ pub async fn refusal_of_step(
     roll: &RollDoc,
 ) -> Result<Option<MarkOutcome>, StoreError> {
     if !ApplyDoc::is_own(roll) {
-        return Ok(None);
+        let (config, examined) = (config.clone(), roll.examined.clone());
+        let refusal = tokio::task::spawn_blocking(move || {
+            let running = answer::retention(&config, &started::running(&config))?;
+            // The check before the step refuses invalid files.
+            irreversible::refusal_of_step(&running, &files(&config).ok()?, examined.as_deref())
+        });
+        return Ok(refusal.await.unwrap_or_else(|error| Some(error.to_string())).map(MarkOutcome::Refused));
     }
     let (doc, config) = (store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?, config.clone());
     let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_else(|it| Err(it.to_string()));

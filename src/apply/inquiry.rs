@@ -18,9 +18,10 @@ use crate::machine::deadline::Deadline;
 use crate::membership::ensemble;
 use crate::membership::moves::observe;
 use crate::model::{Presence, Role};
+use crate::plan::deletion::TOPIC_KEYS;
 
 use super::cluster_facts::ClusterFacts;
-use super::irreversible::{self, DYNAMIC_QUORUM, TOPIC_KEYS};
+use super::irreversible::{self, DYNAMIC_QUORUM};
 
 /// Topics in one request. With ZooKeeper the broker reads them one after the other.
 const BATCH: usize = 200;
@@ -35,24 +36,45 @@ pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> Clu
         seen.servers = ensemble::serving(&config.with_members(None).as_running(&config.origin.running)).await;
     }
     seen.open_znode = acls::open_znode(config, CLUSTER_TIMEOUT * 2).await.ok().flatten();
-    ask_brokers(&mut seen, config, reports, restarts(Role::Kafka)).await;
+    // A reload starts a broker that is down with the new files.
+    let starts_a_broker =
+        reports.iter().any(|it| it.needs_reload && it.retention.is_some() && !it.runs.contains(&Role::Kafka));
+    ask_brokers(&mut seen, config, reports, restarts(Role::Kafka) || starts_a_broker).await;
     seen
 }
 
-/// What a change to the files of `config` could not undo. Only this node needs to have them. `None` if no broker tells
-/// its settings.
-pub async fn preview(config: &Config, store: &Store) -> Option<Vec<String>> {
+/// What the brokers would delete after a restart with some files.
+pub struct Deletions {
+    pub sentences: Vec<String>,
+    /// The settings of at least one broker are known.
+    pub is_known: bool,
+    /// Those of all brokers are.
+    pub is_complete: bool,
+}
+
+/// Compares the files of `config` with what the brokers run. Only this node needs to have them.
+pub async fn deletions(config: &Config, store: &Store) -> Deletions {
     let (files, mut seen) = (config.with_members(None), ClusterFacts::default());
     let reports = [of_running(&files, &config.origin.running)];
     ask_brokers(&mut seen, config, &reports, true).await;
     let observed = if seen.topics.is_some() { observe(config, store, CLUSTER_TIMEOUT * 3).await.ok() } else { None };
-    let mut found = irreversible::sentences(&files, &reports, &seen, observed.map(|it| it.layout).as_ref());
+    Deletions {
+        sentences: irreversible::sentences(&files, &reports, &seen, observed.map(|it| it.layout).as_ref()),
+        is_known: !seen.settings.is_empty() || reports[0].retention.is_some(),
+        is_complete: files.nodes_with(Role::Kafka).all(|node| seen.settings.contains_key(&node.broker)),
+    }
+}
+
+/// What a change to the files of `config` could not undo. `None` if no broker tells its settings.
+pub async fn preview(config: &Config, store: &Store) -> Option<Vec<String>> {
+    let Deletions { sentences: mut found, is_known, .. } = deletions(config, store).await;
+    let files = config.with_members(None);
     if files.is_dynamic(files.quorum())
         && quorum::describe(&Controller::all(config)).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic())
     {
         found.push(DYNAMIC_QUORUM.to_owned());
     }
-    (!found.is_empty() || !seen.settings.is_empty() || reports[0].retention.is_some()).then_some(found)
+    (!found.is_empty() || is_known).then_some(found)
 }
 
 async fn ask_brokers(

@@ -12,8 +12,11 @@ use crate::apply::begin::{Command, Comparison, Start};
 use crate::apply::command::RealPlanner;
 use crate::apply::document::{ApplyDoc, Change};
 use crate::apply::inquiry;
+use crate::apply::irreversible::{self, listing};
+use crate::apply::paused_cleaning;
 use crate::apply::planning::{Planned, Request};
 use crate::apply::securing::old_port;
+use crate::apply::securing::stages::way_back;
 use crate::apply::securing::users;
 use crate::apply::stage::Stage;
 use crate::apply::succession::behind_job;
@@ -33,7 +36,7 @@ use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
 
 use super::Exit;
-use super::common::{confirm, fail, log_change, now, print, user_and_node, with_store};
+use super::common::{agrees, confirm, fail, is_interactive, log_change, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
@@ -53,8 +56,11 @@ pub(super) struct ApplyArgs {
     verb: Option<ApplyVerb>,
     #[command(flatten)]
     start: StartArgs,
-    /// Refuse a change that cannot be undone, such as a shorter retention
+    /// With --yes: also confirm what cannot be undone, such as a shorter retention
     #[arg(long)]
+    allow_irreversible: bool,
+    /// Refuse a change that cannot be undone, also at a terminal
+    #[arg(long, conflicts_with = "allow_irreversible")]
     reversible: bool,
     /// Go on although Kafka could not check the new settings of a node
     #[arg(long)]
@@ -136,7 +142,11 @@ enum ApplyVerb {
     /// End after the current node; cancels the current batch of moves
     ///
     /// A cluster that is being secured goes back to what it was, unless its old ports are being closed already.
-    Abort,
+    Abort {
+        /// With ZooKeeper: also go back from securing if that deletes SCRAM users
+        #[arg(long)]
+        allow_irreversible: bool,
+    },
     /// Remove a damaged plan
     ///
     /// Throttles of its moves stay in the cluster. Fails if the plan is intact, or if a later kafka-node wrote it.
@@ -198,7 +208,12 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
                 Err(error) => return first.failed(&error),
             },
             Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
-            Some(ApplyVerb::Abort) => (Order::Abort, None),
+            Some(ApplyVerb::Abort { allow_irreversible }) => {
+                match may_abort(config, store, *allow_irreversible).await {
+                    Ok(()) => (Order::Abort, None),
+                    Err(error) => return first.failed(&error),
+                }
+            }
         };
         if let Err(error) = command.order(order, throttle).await {
             return first.failed(&error);
@@ -209,6 +224,23 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
     })
 }
 
+/// Fails if the way back from securing would delete users, unless the operator agrees to that.
+async fn may_abort(config: &Config, store: &Store, is_allowed: bool) -> Result<(), CommandError> {
+    let doc = store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
+    let stages = doc.change.map(|change| way_back(&change.flow)).unwrap_or_default();
+    let losses = Vec::from_iter(users::lost_by(config, stages.iter()).await);
+    match Approval::of(&losses, !is_interactive(), is_allowed) {
+        Approval::Usual => Ok(()),
+        Approval::Ask if agrees(&format!("{}\ngo back?", listing(&losses))) => Ok(()),
+        Approval::Ask => Err(CommandError::Declined),
+        Approval::Refuse => {
+            let help =
+                "if this is intended, add --allow-irreversible; to stop the change for now: kafka-node apply pause";
+            Err(CommandError::unchanged(Irreversible.because(format!("{}\n  help: {help}", listing(&losses)))))
+        }
+    }
+}
+
 /// Whether a `resume` closes the old ports. Fails if that would cut off a client.
 async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, CommandError> {
     let change = store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.ok().and_then(|doc| doc.change);
@@ -217,7 +249,7 @@ async fn may_close(config: &Config, store: &Store, force: bool) -> Result<bool, 
     }
     match users::with_super_names(config).await {
         Ok(found) if found.is_empty() => {}
-        Ok(found) => return Err(CommandError::unchanged(ScramSuperUser.because(users::problem(&found)))),
+        Ok(found) => return Err(CommandError::unchanged(ScramSuperUser.because(users::problem(config, &found).await))),
         Err(_) if force => {}
         Err(error) => {
             let text = format!("cannot look for SCRAM users named admin: {error}; --force goes on without that");
@@ -308,20 +340,32 @@ async fn begin(
                 break (Planned { stages, notes, ..Planned::default() }, Some((change.flow.id, Some(state))));
             }
         };
-        if args.reversible && !planned.irreversible.is_empty() {
-            let losses = irreversible(&planned.irreversible);
-            return Err(CommandError::unchanged(Irreversible.because(format!("--reversible\n{losses}"))));
+        let refuses_losses = args.reversible || (start.yes && !start.dry_run);
+        // Without a stage no JVM gets the files.
+        let losses = if planned.stages.is_empty() { &[][..] } else { &planned.irreversible };
+        let consent = Approval::of(losses, refuses_losses, args.allow_irreversible);
+        if consent == Approval::Refuse {
+            let option = if args.reversible { "--reversible forbids this" } else { "--yes does not confirm this" };
+            let text = format!("{option}\n{}\n  help: {}", listing(losses), irreversible::WAY_ON);
+            return Err(CommandError::unchanged(Irreversible.because(text)));
         }
         let throttle = request.throttle_after(&before);
         tell(&describe(config, request.job.as_ref(), &planned, &overridden, throttle));
         let approval = Approval::of(&planned.unchecked, start.yes, args.allow_unchecked);
         if start.dry_run {
+            if consent != Approval::Usual {
+                tell(&format!(
+                    "note: apply --yes would stop, because this cannot be undone\n  help: {}",
+                    irreversible::WAY_ON
+                ));
+            }
             if approval != Approval::Usual {
                 tell(&format!("note: apply --yes would stop, because settings were not checked\n  help: {WAY_ON}"));
             }
             break (planned, None);
         }
         let question = match approval {
+            Approval::Usual if consent == Approval::Ask => "carry out these steps, although they cannot be undone?",
             Approval::Usual => "carry out these steps?",
             Approval::Ask => "carry out these steps, although Kafka has not checked the settings?",
             Approval::Refuse => {
@@ -407,7 +451,7 @@ fn describe(config: &Config, job: Option<&Job>, planned: &Planned, overridden: &
             lines.push(format!("    each broker copies at most {} a second (--throttle)", size(throttle)));
         }
     }
-    lines.extend((!planned.irreversible.is_empty()).then(|| irreversible(&planned.irreversible)));
+    lines.extend((!planned.irreversible.is_empty()).then(|| listing(&planned.irreversible)));
     if planned.stages.is_empty() {
         lines.push(match job {
             None => match overridden.reservation() {
@@ -424,10 +468,6 @@ fn describe(config: &Config, job: Option<&Job>, planned: &Planned, overridden: &
     lines.join("\n")
 }
 
-fn irreversible(sentences: &[String]) -> String {
-    format!("THIS CANNOT BE UNDONE:\n    {}", sentences.join("\n    "))
-}
-
 async fn preview(config: &Config, store: &Store) -> Exit {
     let Some(found) = inquiry::preview(config, store).await else {
         return fail(Exit::Unavailable, "cannot compare the retention: no broker tells its settings");
@@ -435,7 +475,7 @@ async fn preview(config: &Config, store: &Store) -> Exit {
     print(&if found.is_empty() {
         "no shorter retention, other cleanup policy or dynamic quorum".to_owned()
     } else {
-        irreversible(&found)
+        listing(&found)
     });
     if found.is_empty() { Exit::Yes } else { Exit::No }
 }
@@ -455,6 +495,10 @@ async fn status(config: &Config, store: &Store, json: bool) -> Exit {
     };
     let roll = roll.as_ref();
     let mut lines = [change.lines(roll, &now()), stage_lines(store, change.flow.roll_in_progress(roll)).await].concat();
+    if !change.interrupted_drains(roll).is_empty() {
+        let releases = overrides::releases(config, REQUEST_TIMEOUT).await;
+        lines.extend(paused_cleaning::warning(config, &change.interrupted_drains(roll), &releases));
+    }
     let awaited = change.flow.own_roll(roll).and_then(RollDoc::awaited);
     let mut document = json_with(ApplyDoc { survey: None, ..doc.clone() }.render(), awaited);
     if change.awaits_clients() {

@@ -25,6 +25,7 @@ mod display;
 mod history;
 mod import;
 mod init;
+mod irreversible;
 mod lock;
 mod logs;
 mod long_work;

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::config::security::SecurityPhase;
 use crate::diagnosis::node::other_brokers;
 use crate::jvm::archive::Archive;
-use crate::jvm::pending::{Comparison, compare};
+use crate::jvm::pending::{Comparison, compare, without_risky_updates};
 use crate::machine::chosen_security;
 use crate::machine::host::{self, HostRoot};
 use crate::model::Role;
@@ -133,7 +133,10 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
 
 fn comparison(config: Config) -> Result<Comparison, String> {
     config.require_secrets()?;
-    compare(&supervisor_plan(config)?)
+    let plan = supervisor_plan(config)?;
+    let mut found = compare(&plan)?;
+    without_risky_updates(&plan, &mut found.differences);
+    Ok(found)
 }
 
 /// The plan that the running kafka-node would make from this configuration.

@@ -27,6 +27,7 @@ use crate::upgrade::stages::document::UpgradeDoc;
 use super::Exit;
 use super::common::{confirm, fail, is_interactive, log_change, now, print, print_remark, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
+use super::irreversible::{self, Consent};
 use super::reset::{ResetArgs, reset};
 
 /// Arguments of `kafka-node roll`.
@@ -95,6 +96,9 @@ struct BeginArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
+    /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
+    #[arg(long)]
+    allow_irreversible: bool,
 }
 
 pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
@@ -163,6 +167,11 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));
     }
+    let consent = Consent { dry_run: args.dry_run, yes: args.yes, allow_irreversible: args.allow_irreversible };
+    let examined = match irreversible::examine(config, store, consent, |text| _ = print(text)).await {
+        Ok(examined) => examined.fingerprint,
+        Err(error) => return fail(Exit::No, &error.to_string()),
+    };
     if args.dry_run {
         print("nothing was changed: --dry-run");
         return Exit::Yes;
@@ -178,7 +187,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     let id = new_id();
     let order = order.into_iter().map(|(node, _)| node).collect();
     let roll = RollDoc::plan(&id, verb, &user_and_node(config), args.because.trim(), &now(), order);
-    if let Err(error) = store.begin_roll(RollDoc { pause_after_first, ..roll }, REQUEST_TIMEOUT).await {
+    if let Err(error) = store.begin_roll(RollDoc { examined, pause_after_first, ..roll }, REQUEST_TIMEOUT).await {
         // The reply may have been lost, although ZooKeeper has stored the plan.
         let failure = match store.read_roll(REQUEST_TIMEOUT).await {
             Ok(Some(roll)) if roll.id == id => None,

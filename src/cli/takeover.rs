@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use clap::Args;
 
+use crate::apply::irreversible::listing;
+use crate::apply::unchecked::Approval;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::snapshot::plain;
 use crate::cluster::store::topic_settings::note_for_takeover;
@@ -18,7 +20,7 @@ use crate::setup::{report_only_drop_in, write_report_only};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::procedure::{Problem, Takeover};
 use crate::takeover::reporting::Reporting;
-use crate::takeover::switch::preview::{Preview, facts, preview};
+use crate::takeover::switch::preview::{Preview, facts, irreversible, preview};
 use crate::takeover::switch::site::{Node, Operator, denials};
 
 use super::Exit;
@@ -42,6 +44,9 @@ pub(super) struct TakeoverArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
+    /// With --yes: also go on if the other side's file has a shorter retention, or admits more clients
+    #[arg(long)]
+    allow_irreversible: bool,
 }
 
 /// `file` is the main file of the configuration.
@@ -75,6 +80,17 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
             );
         }
     }
+    let losses = irreversible(config, &facts, args.back);
+    let mut question = "run these steps?";
+    if !losses.is_empty() {
+        let help = "help: make the two files agree; if this is intended, add --allow-irreversible";
+        let text = format!("{}\n  {help}", listing(&losses));
+        if Approval::of(&losses, args.yes && !args.dry_run, args.allow_irreversible) == Approval::Refuse {
+            return fail(Exit::No, &format!("nothing was changed: --yes does not confirm this\n{text}"));
+        }
+        print(&text);
+        question = "run these steps, although they cannot be undone?";
+    }
     if let Some(note) = note_for_takeover(config).filter(|_| takeover.needs_check) {
         print(&format!("note: {note}"));
     }
@@ -90,7 +106,7 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
         return dry_run(config, &takeover);
     }
     if !args.yes
-        && let Err(exit) = confirm("run these steps?", "nothing was changed")
+        && let Err(exit) = confirm(question, "nothing was changed")
     {
         return exit;
     }

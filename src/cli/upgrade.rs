@@ -30,6 +30,7 @@ use crate::workflow::{CommandError, exclusion};
 
 use super::common::{confirm, fail, interrupted, log_change, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
+use super::irreversible::{self, Consent};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
@@ -81,6 +82,9 @@ pub(super) struct UpgradeArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
+    /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
+    #[arg(long)]
+    allow_irreversible: bool,
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
@@ -158,7 +162,14 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     let text = format!("cannot upgrade while {} leaves: {help}", node.name);
                     return terminal.fail(ObjectionCode::NodeLeaves.because(text).into());
                 }
+                let consent =
+                    Consent { dry_run: args.dry_run, yes: args.yes, allow_irreversible: args.allow_irreversible };
+                let examined = match irreversible::examine(config, store, consent, |text| terminal.tell(text)).await {
+                    Ok(examined) => examined,
+                    Err(error) => return terminal.fail(error),
+                };
                 let request = Request {
+                    examined: examined.fingerprint,
                     to: args.to.clone(),
                     soak_seconds: args.soak.as_secs(),
                     fast: args.fast,
@@ -183,7 +194,9 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     Ok(Begun::NotSetUp) => exit = terminal.first.without_agreement(),
                     Err(error) => return terminal.fail(error),
                 }
-                terminal.first.print_json(terminal.plan.take());
+                let mut plan = terminal.plan.take();
+                plan.irreversible.extend(examined.losses);
+                terminal.first.print_json(plan);
                 return exit;
             }
         };

@@ -1,19 +1,26 @@
-//! Reads the dynamic settings of all brokers, and names the properties of the files that they override. `check` and
-//! `apply` print the same findings.
+//! Reads the dynamic settings of all brokers, and names the properties of the files that they override, and the
+//! brokers that forget a time. `check` and `apply` print the same findings.
 //!
-//! Effects: queries the brokers.
+//! Effects: queries the brokers; reads the presences, and the names of Kafka's jars.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::apply::forgotten::{self, Forgotten};
 use crate::apply::overrides::{self, Override, StoredSettings};
 use crate::checks::{Finding, Weight};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::quickest_metadata;
+use crate::cluster::store::Store;
 use crate::config::Config;
+use crate::machine::background::spawn_blocking;
 use crate::machine::deadline::Deadline;
+use crate::machine::host::{HostRoot, facts};
 use crate::model::settings::Resource;
+use crate::model::{BrokerId, NodeName, Role};
+use crate::plan::log_times::forgettable;
 use crate::upgrade::settings::carry::ELIGIBLE_LEADERS;
 
 use super::tool;
@@ -22,6 +29,7 @@ use super::tool;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overridden {
     pub properties: Vec<OverriddenProperty>,
+    forgotten: Vec<Forgotten>,
     /// The nodes whose broker has not reported its settings.
     pub unread: Vec<String>,
     /// No broker responds.
@@ -45,7 +53,7 @@ pub(crate) async fn read(running: &Config, files: &Config, limit: Duration) -> O
     let deadline = Deadline::after(limit);
     let Ok((mut client, metadata)) = quickest_metadata(running, Some(&[]), deadline).await else {
         let unread = overrides::unread(files, &StoredSettings::default());
-        return Overridden { properties: Vec::new(), unread, is_down: true };
+        return Overridden { unread, is_down: true, ..Overridden::default() };
     };
     let requests = Vec::from_iter(metadata.brokers.iter().map(|(&id, address)| {
         let mut client = client.connector().client(address.clone());
@@ -56,16 +64,41 @@ pub(crate) async fn read(running: &Config, files: &Config, limit: Duration) -> O
         Ok(features) => features.get(ELIGIBLE_LEADERS).is_some_and(|level| *level > 0),
         Err(_) => running.uses_controllers(),
     };
-    let stored = StoredSettings { brokers: brokers.into_iter().flatten().flatten().collect(), keeps_min_insync };
+    let brokers = BTreeMap::from_iter(brokers.into_iter().flatten().flatten());
+    let mut stored = StoredSettings { brokers, keeps_min_insync, releases: BTreeMap::new() };
+    let has_forgettable = stored.brokers.values().any(|levels| !forgettable(&levels.file).is_empty());
+    if has_forgettable || !overrides::find(files, &stored).is_empty() {
+        stored.releases = releases(running, deadline.left()).await;
+    }
     let start = tool(running, &client, "kafka-configs.sh");
     let properties = overrides::find(files, &stored).into_iter().map(|it| OverriddenProperty::new(it, &start));
-    Overridden { properties: properties.collect(), unread: overrides::unread(files, &stored), is_down: false }
+    Overridden {
+        properties: properties.collect(),
+        forgotten: forgotten::find(files, &stored),
+        unread: overrides::unread(files, &stored),
+        is_down: false,
+    }
+}
+
+/// The release of each broker. Kafka does not tell it, so a node that publishes none counts as having that of this one.
+pub(crate) async fn releases(config: &Config, limit: Duration) -> BTreeMap<BrokerId, String> {
+    let store = Store::of(config);
+    let online = store.glance(&[], limit).await.presences.map(|it| it.parsed()).unwrap_or_default();
+    store.close_quickly().await;
+    let own = config.clone();
+    let installed = spawn_blocking(move || facts(&own, &HostRoot::machine()).ok()?.kafka.kafka).await.ok().flatten();
+    let release = |name: &NodeName| {
+        let published = online.iter().find(|it| it.node == *name).and_then(|it| it.facts.kafka_release.clone());
+        published.or(installed.clone()).unwrap_or_default()
+    };
+    config.nodes_with(Role::Kafka).map(|node| (node.broker, release(&node.name))).collect()
 }
 
 impl OverriddenProperty {
     fn new(Override { property, on, nodes, differs, text, options, cautions }: Override, tool: &str) -> Self {
         let code = if on == Resource::Cluster { "cluster-default" } else { "broker-override" };
-        OverriddenProperty { cautions, code, command: format!("{tool} {options}"), differs, nodes, property, text }
+        let command = options.map_or_else(|| forgotten::RESTART.to_owned(), |options| format!("{tool} {options}"));
+        OverriddenProperty { cautions, code, command, differs, nodes, property, text }
     }
 
     fn finding(&self) -> Finding {
@@ -80,7 +113,9 @@ impl OverriddenProperty {
 impl Overridden {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let note = self.unknown().map(|text| Finding::new(Weight::Note, "not-known", text, ""));
-        self.properties.iter().map(OverriddenProperty::finding).chain(note).collect()
+        let forgotten =
+            self.forgotten.iter().map(|it| Finding::new(Weight::Warn, "retention-forgotten", &it.text, &it.remedy));
+        forgotten.chain(self.properties.iter().map(OverriddenProperty::finding)).chain(note).collect()
     }
 
     /// The sentence about the brokers that have not reported.

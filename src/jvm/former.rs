@@ -19,14 +19,17 @@ use serde::{Deserialize, Serialize};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::chosen_security;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::{in_phase, load_in_phase};
 use crate::machine::node_release::{read_release, release_text};
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
+use crate::model::settings::Settings;
 use crate::model::{Release, Role, Version};
 use crate::plan::inter_broker::planned;
 use crate::plan::properties::parse;
-use crate::plan::{KafkaInstall, Plan, ServiceSpec, make};
+use crate::plan::rollback::{harms, with_options};
+use crate::plan::{KafkaInstall, Plan, ServiceSpec, log_times, make};
 use crate::security::file::hash;
 use crate::security::providers::provided;
 use crate::supervisor::policy::PROBATION;
@@ -150,6 +153,7 @@ impl Record {
         let is_other =
             release(configured) != self.release && !(is_upgraded && has_only_other_jars(&former, configured));
         changes.extend((is_other || release(&former) != self.release).then_some(Change::Release));
+        changes.extend(is_harmful(&former, configured, role).then_some(Change::Protection));
         may_go_back(&changes).then_some(former)
     }
 
@@ -184,12 +188,8 @@ fn digest(config: &Config) -> Vec<u8> {
 
 /// Whether the JVM of `role` may still go from the `configured` plan to the `former` one after it was ready.
 pub(crate) fn way_back_lasts(former: &Plan, configured: &Plan, role: Role) -> bool {
-    let settings = |spec: &ServiceSpec| {
-        let options = spec.args.iter().filter_map(|arg| arg.text.strip_prefix("-D")?.split_once('='));
-        let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        BTreeMap::from_iter(properties(spec).into_iter().chain(options))
-    };
-    let [old, new] = [former, configured].map(|plan| plan.service(role).map(settings).unwrap_or_default());
+    let [mut old, mut new] = [former, configured].map(|plan| settings(plan, role));
+    log_times::remove_same(&mut old, &mut new);
     let mut changed = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
     // A heap that has been raised would run out even sooner.
     let is_raised = configured.memory.heap(role).bytes > former.memory.heap(role).bytes;
@@ -197,6 +197,27 @@ pub(crate) fn way_back_lasts(former: &Plan, configured: &Plan, role: Role) -> bo
         && release(former) == release(configured)
         && former.config.security.phase == configured.config.security.phase
         && !changed.any(|key| is_relied_on(key))
+}
+
+/// Whether the `former` plan would bring back a shorter retention, a login, a super user or an open port.
+fn is_harmful(former: &Plan, configured: &Plan, role: Role) -> bool {
+    let (phase, present) = (former.config.security.phase, configured.config.security.phase);
+    if phase == present {
+        return !harms(&settings(former, role), &settings(configured, role)).is_empty();
+    }
+    // Before the last phase of securing the old ports admit every client, so only the operator's edits count.
+    let in_former_phase =
+        chosen_security::in_phase(&configured.config, phase).map(|it| make(it, configured.facts.clone()));
+    present == SecurityPhase::Closed
+        || !in_former_phase.is_ok_and(|edited| harms(&settings(former, role), &settings(&edited, role)).is_empty())
+}
+
+/// The properties and options of the JVM of `role`.
+fn settings(plan: &Plan, role: Role) -> Settings {
+    let of_jvm = |spec: &ServiceSpec| {
+        with_options(properties(spec).into_iter().collect(), spec.args.iter().map(|arg| arg.text.as_str()))
+    };
+    plan.service(role).map(of_jvm).unwrap_or_default()
 }
 
 /// Whether `configured` is a later release in the same phase of a migration. A way back of the operator is never undone.

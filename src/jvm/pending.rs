@@ -9,16 +9,18 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::machine::node_release::open_jar;
+use crate::config::pairs;
+use crate::machine::node_release::{open_jar, release_of};
 use crate::machine::processes::{HIDDEN_PROCESSES, command_line, hides_jvm, may_be_truncated, running};
-use crate::model::Role;
+use crate::model::{KafkaFault, Role};
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
+use crate::plan::log_times::{forgettable, is_log_default};
 use crate::plan::{Plan, ServiceSpec, inter_broker};
 use crate::security::principal::Loaded;
 
 use super::inputs::Inputs;
-use super::{RunFile, alive};
+use super::{RunFile, alive, find_process};
 
 #[derive(Debug, Default)]
 pub struct Comparison {
@@ -67,6 +69,21 @@ pub fn compare(plan: &Plan) -> Result<Comparison, String> {
     found.differences.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
     found.differences.retain(|difference| !difference.can_wait());
     Ok(found)
+}
+
+/// Makes each change of a default for logs need a restart, if storing it could make a broker forget a time of its file.
+/// Only this node's broker is known, so the others may run without the lines in milliseconds. Blocks.
+pub fn without_risky_updates(plan: &Plan, differences: &mut [Difference]) {
+    let (config, state_dir) = (&plan.config, &plan.config.paths.state_dir);
+    let runs = RunFile::read(state_dir).unwrap_or_default().runs;
+    let running = runs.iter().filter_map(|record| release_of(find_process(state_dir, record).ok()??.pid));
+    let has_fault = running.chain(plan.facts.kafka.kafka.clone()).any(|it| KafkaFault::ForgetsTimes.is_in(&it));
+    let own = super::started::running(config).jvm(Role::Kafka).map(|jvm| jvm.properties.clone());
+    let others = config.nodes_with(Role::Kafka).filter(|node| node.name != config.this_node().name);
+    let mut files = own.into_iter().chain(others.map(|node| pairs(&node.properties)));
+    if has_fault && files.any(|file| !forgettable(&file.into_iter().collect()).is_empty()) {
+        differences.iter_mut().filter(|it| is_log_default(&it.what)).for_each(|it| it.mode = UpdateMode::Restart);
+    }
 }
 
 /// The arguments and files with which the service was started; `None` if it does not run. kafka-node writes the files

@@ -348,12 +348,13 @@ async fn record_step(
         Ok(_) => return store.mark_roll(me, id, result, limit).await,
         Err(error) => return MarkOutcome::Unread(error.to_string()),
     };
+    match refusal_of_step(config, store, &roll).await {
+        Ok(None) => {}
+        Ok(Some(refusal)) => return refusal,
+        Err(error) => return MarkOutcome::Unread(error.to_string()),
+    }
     let Some(release) = roll.release_of(&me.node).cloned() else {
-        return match refusal_of_step(config, store, &roll).await {
-            Ok(None) => store.mark_roll(me, id, result, limit).await,
-            Ok(Some(refusal)) => refusal,
-            Err(error) => MarkOutcome::Unread(error.to_string()),
-        };
+        return store.mark_roll(me, id, result, limit).await;
     };
     if let Some((config, migration)) = release.migration.clone().map(|migration| (config.clone(), migration))
         && let Ok(Err(reason)) = spawn_blocking(move || logins::check_step(&config, &migration)).await

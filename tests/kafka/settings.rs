@@ -54,12 +54,13 @@ async fn a_cluster_keeps_its_behaviour_in_kafka_4() {
     }
     let (own, small) = (Resource::Broker(BrokerId(1)), Resource::Topic("small".into()));
     broker.alter(&set(own.clone(), "log.message.downconversion.enable", "false"), LIMIT).await.expect("a setting");
-    let refusal = until("a refusal", async || apply::prove(&config, "4.4.0", LIMIT).await.err()).await;
+    let upgrade = Upgrade::plan(Release { kafka: "4.4.0".to_owned(), ..Release::default() }, Vec::new(), true, 0);
+    let refusal = until("a refusal", async || apply::prove(&config, &upgrade, LIMIT).await.err()).await;
     assert!(refusal.contains("(segment.bytes=1024 of topic small)"), "{refusal}");
     broker.alter(&set(own, "min.insync.replicas", "2"), LIMIT).await.expect("a setting");
     broker.alter(&set(small, "segment.bytes", "1048576"), LIMIT).await.expect("larger segments");
-    until("no refusal", async || apply::prove(&config, "4.4.0", LIMIT).await.ok()).await;
-    let lines = apply::carry_over(&config, false, LIMIT).await.expect("the changes");
+    until("no refusal", async || apply::prove(&config, &upgrade, LIMIT).await.ok()).await;
+    let lines = apply::carry_over(&config, &upgrade, false, LIMIT).await.expect("the changes");
     assert_eq!(lines.len(), 3, "the topic, the broker and the cluster: {lines:#?}");
     let is_done = async || carry::to_kafka_4(&apply::read(&config, LIMIT).await.ok()?, false).is_empty().then_some(());
     until("nothing more to change", is_done).await;

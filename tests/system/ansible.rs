@@ -183,7 +183,7 @@ fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
     let (dir, failure) = play("apply", &all, &[pending]);
     assert!(failure.contains("This cannot be undone: it deletes orders."), "{failure}");
     assert_eq!(calls(&dir), ["k2 apply --dry-run --json"]);
-    assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json");
+    assert_eq!(commands(&all, &[pending, allowed])[1], "k2 apply --yes --json --allow-irreversible");
 }
 
 #[test]

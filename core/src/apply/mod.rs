@@ -5,8 +5,10 @@
 pub mod begin;
 pub mod cluster_facts;
 pub mod document;
+pub mod forgotten;
 pub mod irreversible;
 pub mod overrides;
+pub mod paused_cleaning;
 pub mod planning;
 pub mod report;
 pub mod securing;

@@ -9,20 +9,13 @@ use std::path::Path;
 
 use crate::config::{Config, Node, Property, may_show, pairs, why_unread};
 use crate::model::settings::{Levels, Resource, Settings};
-use crate::model::{BrokerId, Role};
+use crate::model::{BrokerId, KafkaFault, Role};
+use crate::plan::deletion::{self, is_retention};
+use crate::plan::log_times::{LogTime, is_log_default};
 use crate::upgrade::settings::stored::MIN_INSYNC;
 
-use super::irreversible::{self, RETENTION_TIME};
+use super::forgotten;
 
-const HOUR: u64 = 3_600_000;
-/// The names of one setting by precedence, each with its unit in milliseconds. Only the first can be stored, and it
-/// replaces all of them (`DynamicBrokerConfig.brokerConfigSynonyms`).
-const SYNONYMS: [&[(&str, u64)]; 4] = [
-    &RETENTION_TIME,
-    &[("log.roll.ms", 1), ("log.roll.hours", HOUR)],
-    &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR)],
-    &[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)],
-];
 const LISTENER: &str = "listener.name.";
 /// A listener's limit applies in addition to the broker's.
 const ADDED_BY_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
@@ -39,6 +32,14 @@ pub struct StoredSettings {
     /// Eligible leader replicas are on, or may be. Kafka then refuses to delete the cluster's `min.insync.replicas`
     /// (`ConfigurationControlManager.isDisallowedClusterMinIsrTransition`).
     pub keeps_min_insync: bool,
+    /// The release of Kafka that each broker runs.
+    pub releases: BTreeMap<BrokerId, String>,
+}
+
+impl StoredSettings {
+    pub(super) fn has_fault(&self, broker: BrokerId, fault: KafkaFault) -> bool {
+        self.releases.get(&broker).is_some_and(|release| fault.is_in(release))
+    }
 }
 
 /// One property, and one stored setting that takes precedence over it.
@@ -52,8 +53,9 @@ pub struct Override {
     /// `false` if one of the values is hidden, so that they may be equal.
     pub differs: bool,
     pub text: String,
-    /// The options of `kafka-configs.sh` after which the property is in effect.
-    pub options: String,
+    /// The options of `kafka-configs.sh` after which the property is in effect. `None` while such a command would make a
+    /// broker forget a time of its file: the brokers have to restart first.
+    pub options: Option<String>,
     /// What the operator must know before that command.
     pub cautions: Vec<&'static str>,
 }
@@ -65,6 +67,10 @@ pub const CHANGES_ACCESS: &str = "that can lock clients out or let others in, so
 pub const CHANGES_DURABILITY: &str =
     "that can stop writes or allow a loss of records, so first ask why the value was stored";
 pub const ALL_BROKERS: &str = "Kafka does not delete this default, and all brokers share it";
+pub const RETURNS_IF_DELETED: &str =
+    "this release can bring a deleted setting back at the next start, so the command stores the file's value";
+pub const FORGETS_TIMES: &str = "until the brokers have restarted, a change of this setting would make them forget the retention or roll time of the file; \
+     afterwards kafka-node check prints the command that deletes it";
 
 /// A stored setting that hides a property of a node.
 struct Hit<'a> {
@@ -155,8 +161,8 @@ fn of_jvm<'a>(node: &'a Node, file: &'a [Property], own: Option<&'a Levels>, any
 /// The property that would be in effect without the stored `key`, and how many units of that key its own unit has.
 fn hidden_by<'a>(key: &str, file: &'a [Property]) -> Option<(&'a Property, u64)> {
     let property = |name: &str| file.iter().find(|property| property.key == name);
-    if let Some(names) = SYNONYMS.iter().find(|names| names[0].0 == key) {
-        return names.iter().find_map(|(name, unit)| Some((property(name)?, *unit)));
+    if let Some(time) = LogTime::named(key).filter(|time| time.key() == key) {
+        return time.names.iter().find_map(|(name, unit)| Some((property(name)?, *unit)));
     }
     // Kafka stores any name of a listener, and the key is printed in a command for a shell.
     if !key.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it)) {
@@ -201,11 +207,49 @@ fn items(key: &str, value: &str) -> Vec<String> {
 }
 
 fn describe(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<'_>]) -> Override {
-    let Hit { node, property, on, key, .. } = hit;
-    let is_permanent = stored.keeps_min_insync && *on == Resource::Cluster && *key == MIN_INSYNC;
-    let (change, mut cautions) = if is_permanent {
-        let value = if hit.comparison == Comparison::Different { property.shown().trim() } else { "N" };
-        (format!("--add-config {key}={value}"), vec![ALL_BROKERS])
+    let (options, cautions) = if makes_a_broker_forget(config, stored, hit) {
+        (None, vec![FORGETS_TIMES])
+    } else {
+        let (change, cautions) = change(config, stored, hit, all);
+        (Some(format!("--alter {} {change}", hit.on.options())), cautions)
+    };
+    Override {
+        property: hit.property.key.clone(),
+        on: hit.on.clone(),
+        nodes: vec![hit.node.name.to_string()],
+        differs: hit.comparison == Comparison::Different,
+        text: sentence(hit),
+        options,
+        cautions,
+    }
+}
+
+/// The brokers that use the setting of `hit`, or would without one of their own.
+fn concerned<'a>(config: &'a Config, hit: &Hit<'_>) -> impl Iterator<Item = &'a Node> {
+    config.nodes_with(Role::Kafka).filter(|node| hit.on == Resource::Cluster || node.name == hit.node.name)
+}
+
+fn makes_a_broker_forget(config: &Config, stored: &StoredSettings, hit: &Hit<'_>) -> bool {
+    is_log_default(hit.key) && concerned(config, hit).any(|node| !forgotten::at_risk(node, stored).is_empty())
+}
+
+/// The option of `kafka-configs.sh` that puts the property of `hit` into effect, and its cautions.
+fn change(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<'_>]) -> (String, Vec<&'static str>) {
+    let Hit { on, key, .. } = hit;
+    // With that default the cluster never loses its last setting.
+    let has_permanent = stored.keeps_min_insync && *on == Resource::Cluster;
+    let may_return = !has_permanent
+        && (is_retention(key) || OF_DURABILITY.contains(key))
+        && concerned(config, hit).any(|node| stored.has_fault(node.broker, KafkaFault::RevivesSettings));
+    let (change, mut cautions) = if has_permanent && *key == MIN_INSYNC {
+        (format!("--add-config {key}={}", value_to_store(hit)), vec![ALL_BROKERS])
+    } else if may_return {
+        let file = Settings::from_iter(pairs(&hit.node.properties));
+        let deletes = deletes_records(hit, &file, None).then_some(DELETES_RECORDS);
+        (
+            format!("--add-config {key}={}", value_to_store(hit)),
+            deletes.into_iter().chain([RETURNS_IF_DELETED]).collect(),
+        )
     } else {
         // A store does not open with the password of another one, so Kafka must get both changes in one request.
         let is_joined = |other: &&Hit<'_>| {
@@ -221,14 +265,21 @@ fn describe(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<
     if OF_DURABILITY.contains(key) {
         cautions.push(CHANGES_DURABILITY);
     }
-    Override {
-        property: property.key.clone(),
-        on: on.clone(),
-        nodes: vec![node.name.to_string()],
-        differs: hit.comparison == Comparison::Different,
-        text: sentence(hit),
-        options: format!("--alter {} {change}", on.options()),
-        cautions,
+    (change, cautions)
+}
+
+/// The value of the property for the stored key, as a shell and `kafka-configs.sh` take it; `N` if it is unknown.
+fn value_to_store(hit: &Hit<'_>) -> String {
+    let written = Settings::from([(hit.property.key.clone(), hit.property.value.clone())]);
+    let value = match LogTime::named(hit.key).and_then(|time| time.millis(&written)) {
+        Some(millis) => millis.to_string(),
+        None => hit.property.shown().replace(' ', ""),
+    };
+    let is_plain = value.chars().all(|it| it.is_ascii_alphanumeric() || "-,".contains(it));
+    match hit.comparison {
+        Comparison::Different if is_plain && value.contains(',') => format!("'[{value}]'"),
+        Comparison::Different if is_plain => value,
+        Comparison::Different | Comparison::Equal | Comparison::Unknown => "N".to_owned(),
     }
 }
 
@@ -259,9 +310,8 @@ fn sentence(Hit { node, property, on, key, value, comparison }: &Hit<'_>) -> Str
 
 /// What follows from deleting the setting of `hit`.
 fn cautions(config: &Config, stored: &StoredSettings, hit: &Hit<'_>) -> Vec<&'static str> {
-    let is_concerned = |node: &&Node| hit.on == Resource::Cluster || node.name == hit.node.name;
     let mut cautions = Vec::new();
-    for node in staying_brokers(config).filter(is_concerned) {
+    for node in concerned(config, hit).filter(|node| !node.leaves) {
         let levels = stored.brokers.get(&node.broker);
         if levels.is_some_and(|it| hit.on == Resource::Cluster && it.broker.contains_key(hit.key))
             && node.name != hit.node.name
@@ -285,7 +335,7 @@ fn cautions(config: &Config, stored: &StoredSettings, hit: &Hit<'_>) -> Vec<&'st
 /// a restart on the present `file`. `levels` are those of that broker, if it runs.
 fn deletes_records(hit: &Hit<'_>, file: &Settings, levels: Option<&Levels>) -> bool {
     if hit.comparison == Comparison::Unknown {
-        return irreversible::is_retention(hit.key);
+        return is_retention(hit.key);
     }
     let default = if hit.on == Resource::Cluster { None } else { levels.and_then(|it| it.cluster.get(hit.key)) };
     let with = |file: &Settings, value: Option<&str>| {
@@ -295,12 +345,15 @@ fn deletes_records(hit: &Hit<'_>, file: &Settings, levels: Option<&Levels>) -> b
     };
     let files = [Some(file), levels.map(|it| &it.file)].into_iter().flatten();
     let mut fallbacks = files.flat_map(|file| [(file, None), (file, default.map(String::as_str))]);
-    fallbacks.any(|(file, value)| irreversible::deletes_more(&with(file, hit.value), &with(file, value)))
+    fallbacks.any(|(file, value)| !deletion::losses(&with(file, hit.value), &with(file, value)).is_empty())
 }
 
 /// Whether the running broker has started without this value of `property`.
 fn lacks(levels: &Levels, property: &Property) -> bool {
     let Property { key, value, .. } = property;
+    if LogTime::named(key).is_some_and(|time| time.is_same(&levels.file, &[(key.clone(), value.clone())].into())) {
+        return false;
+    }
     // A property that a listener's setting hides is listed too, as a synonym of that setting.
     let Some(running) = levels.file.get(key) else { return true };
     compare(key, (!levels.hidden.contains(key)).then_some(running), value, 1) == Comparison::Different

@@ -50,7 +50,7 @@ pub struct NodeReport {
     pub logins: Option<LoginsReport>,
     /// The JVMs that differ from the files, also one whose role is gone.
     pub restarts: Vec<Restart>,
-    /// The properties of the running broker that decide what it deletes.
+    /// The properties that decide what the broker deletes: those with which it runs, or was last ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<BTreeMap<String, String>>,
     /// The log directories of the running broker that the files lack.

@@ -18,15 +18,15 @@ pub const WAY_ON: &str = "run the command again; if the check fails each time, a
 pub enum Approval {
     /// It needs no more than any other plan.
     Usual,
-    /// The question to the operator names the missing check.
+    /// The question to the operator names the doubts.
     Ask,
     Refuse,
 }
 
 impl Approval {
-    /// `yes` is `--yes`, and `is_allowed` is `--allow-unchecked`.
-    pub fn of(unchecked: &[Objection], yes: bool, is_allowed: bool) -> Approval {
-        match (unchecked.is_empty() || is_allowed, yes) {
+    /// `yes` is `--yes`, and `is_allowed` is the option that accepts these `doubts`, such as `--allow-unchecked`.
+    pub fn of<T>(doubts: &[T], yes: bool, is_allowed: bool) -> Approval {
+        match (doubts.is_empty() || is_allowed, yes) {
             (true, _) => Approval::Usual,
             (false, false) => Approval::Ask,
             (false, true) => Approval::Refuse,

@@ -1,18 +1,18 @@
 //! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started
 //! with. `kafka-node plan --diff` and `takeover` call it.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
 use crate::config::{FROM_FILE, HIDDEN, METADATA_DIR, Property, masked};
 use crate::model::Role;
+use crate::model::settings::Settings;
 
 use super::dynamic::{UpdateMode, update_mode};
 use super::java_flags::LATE_JIT;
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
-use super::{OFFLINE, ServiceSpec, shutdown};
+use super::{OFFLINE, ServiceSpec, log_times, shutdown};
 
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
@@ -69,8 +69,9 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         if broker {
             as_configured(&mut present, &spec.directory);
         }
-        let (from, to): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            (present.into_iter().collect(), parse(planned.as_bytes()).into_iter().collect());
+        let mut from = Settings::from_iter(present);
+        let mut to = Settings::from_iter(parse(planned.as_bytes()));
+        log_times::remove_same(&mut from, &mut to);
         // Only the broker of a KRaft cluster has `process.roles`.
         let kraft = to.contains_key("process.roles");
         let mut keys: Vec<&String> = from.keys().chain(to.keys()).collect();

@@ -5,12 +5,13 @@
 //! value of Kafka's stock file that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant
 //! for development.
 
-use crate::config::{ClusterKind, Config, Endpoint, Listener, WriteBack};
+use crate::config::{ClusterKind, Config, Endpoint, Listener, WriteBack, pairs};
+use crate::model::settings::Settings;
 use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, memory, oauth, shutdown};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, log_times, memory, oauth, shutdown};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -102,10 +103,25 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     for property in &node.properties {
         file.pass_through(&property.key, &property.value, &property.place);
     }
+    times_in_millis(&mut file, &pairs(&node.properties).into_iter().collect());
     if node.is_combined() {
         controller::combine(&mut file, config, install.kafka.as_deref());
     }
     file
+}
+
+/// Adds the line in milliseconds for each time that the operator has `written` under another name (see `log_times`).
+fn times_in_millis(file: &mut Properties, written: &Settings) {
+    for time in log_times::ALL {
+        let (Some(name), Some(millis)) = (time.name_in(written), time.millis(written)) else { continue };
+        if written.get(time.key()).is_some_and(|text| text.trim().parse() == Ok(millis)) {
+            continue;
+        }
+        let why = format!(
+            "the same time as {name}: without this line, Kafka up to 3.7.1, and 3.8.0, forget it when a default for logs is stored in the cluster (KAFKA-17584)"
+        );
+        file.own(time.key(), millis.to_string(), why);
+    }
 }
 
 /// What a broker needs in a KRaft cluster: the controllers, and shorter timeouts for requests to them.

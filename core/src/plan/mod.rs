@@ -5,6 +5,7 @@
 //! the machine.
 
 mod controller;
+pub mod deletion;
 mod describe;
 pub mod diff;
 pub mod dynamic;
@@ -16,6 +17,7 @@ pub mod java_flags;
 mod kafka;
 pub mod log4j;
 pub mod log_dirs;
+pub mod log_times;
 pub mod login;
 mod make;
 pub mod memory;
@@ -24,6 +26,7 @@ pub mod properties;
 pub mod records;
 pub mod removed;
 pub mod renewal;
+pub mod rollback;
 pub mod shutdown;
 pub mod spec;
 pub mod unit_file;

@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::apply::irreversible::limit;
 use crate::config::{Config, pairs};
 use crate::model::Role;
 use crate::model::settings::Settings;
+use crate::plan::deletion::limit;
 use crate::start_guard::image::UNCLEAN_ELECTION;
 
 const TIME: &str = "retention.ms";

@@ -36,10 +36,12 @@ pub enum Change {
     Roles,
     /// The release, its protocol, or the phase of a migration.
     Release,
+    /// The configured settings keep records longer, or admit fewer clients (`plan::rollback`).
+    Protection,
 }
 
-/// Whether a JVM may start with its former settings. The cluster or the disks may have followed any change other than
-/// that of a setting, even if the JVM was never ready with it.
+/// Whether a JVM may start with its former settings. The cluster or the disks may have followed most other changes,
+/// even if the JVM was never ready with them; and a protection is never taken back.
 pub fn may_go_back(changes: &[Change]) -> bool {
     !changes.is_empty() && changes.iter().all(|change| *change == Change::Setting)
 }

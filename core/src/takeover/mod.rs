@@ -3,6 +3,7 @@
 
 pub mod command;
 pub mod import;
+pub mod irreversible;
 pub mod procedure;
 pub mod reporting;
 pub mod service;

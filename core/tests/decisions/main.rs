@@ -14,6 +14,7 @@ mod old_nodes;
 mod placement;
 mod rebuild;
 mod recover;
+mod retention;
 mod safety;
 mod shared_topic;
 mod states;

@@ -4,4 +4,4 @@ pub(super) mod node;
 pub mod old_port;
 pub(crate) mod users;
 
-pub use kafka_node_core::apply::securing::phases;
+pub use kafka_node_core::apply::securing::{phases, stages};

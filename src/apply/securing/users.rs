@@ -1,16 +1,23 @@
 //! Finds SCRAM users with the name of a super user that `[security] enabled` makes. While the old ports are open,
-//! everybody can create one.
+//! everybody can create one. Also finds the users that the way back deletes.
 //!
-//! Effects: asks a broker or ZooKeeper.
+//! Effects: asks a broker or ZooKeeper; creates a user without rights; random numbers.
 
+use ring::rand::{SystemRandom, generate};
+
+use crate::apply::stage::Stage;
 use crate::client::kafka::bootstrap::connect;
-use crate::client::zookeeper::acls::USERS;
+use crate::client::zookeeper::acls::{self, USERS};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
-use crate::config::security::ADMIN_USER;
+use crate::config::security::{ADMIN_USER, SecurityPhase};
+use crate::machine::chosen_security::in_phase;
 use crate::machine::deadline::Deadline;
+
+/// A user without rights, whose name is in the first bucket of each `HashMap` with up to 65,536 of them.
+const FIRST_USER: &str = "kafka-node-first-118225";
 
 /// Their names.
 pub(crate) async fn with_super_names(config: &Config) -> Result<Vec<String>, String> {
@@ -32,11 +39,67 @@ pub(crate) async fn with_super_names(config: &Config) -> Result<Vec<String>, Str
     Ok(users.into_iter().filter(|user| names.contains(user)).collect())
 }
 
-/// The sentence about these `users`.
-pub(crate) fn problem(users: &[String]) -> String {
-    format!(
-        "the SCRAM user {} has the name of a super user, and so all rights: delete its passwords with kafka-configs.sh \
-         --alter --entity-type users --entity-name NAME --delete-config SCRAM-SHA-512",
-        users.join(" and ")
-    )
+/// The sentence about these `users`, with the command that deletes them.
+pub(crate) async fn problem(config: &Config, users: &[String]) -> String {
+    let problem = format!("the SCRAM user {} has the name of a super user, and so all rights", users.join(" and "));
+    match prepare_deletion(config).await {
+        Ok(()) => format!(
+            "{problem}: delete its passwords with kafka-configs.sh --alter --entity-type users --entity-name NAME \
+             --delete-config SCRAM-SHA-512"
+        ),
+        Err(error) => format!("{problem}, but it cannot be deleted safely yet, so run this command again: {error}"),
+    }
+}
+
+/// With KRaft, a node that replays the deletion of a user while it knows no other one drops all users of the same replay
+/// (`ScramDelta.apply`). It takes the names in the order of a `HashMap`, so it always knows [`FIRST_USER`] by then.
+async fn prepare_deletion(config: &Config) -> Result<(), String> {
+    if !config.uses_controllers() {
+        return Ok(());
+    }
+    let password = random_password().ok_or("the system has no random numbers")?;
+    let mut broker = connect(config, Deadline::after(CLUSTER_TIMEOUT)).await?;
+    broker.set_user(FIRST_USER, &password, CLUSTER_TIMEOUT).await.map_err(|error| error.to_string())
+}
+
+/// For a user that no client needs.
+pub(crate) fn random_password() -> Option<String> {
+    let bits: [u8; 16] = generate(&SystemRandom::new()).ok()?.expose();
+    Some(format!("{:032x}", u128::from_be_bytes(bits)))
+}
+
+/// What these `stages` delete: the way back from securing opens ZooKeeper, which must then have no keys of SCRAM users.
+pub(crate) async fn lost_by<'a>(config: &Config, mut stages: impl Iterator<Item = &'a Stage>) -> Option<String> {
+    if !stages.any(|stage| *stage == Stage::Znodes { protects: false }) {
+        return None;
+    }
+    // This node's broker may still run without the login.
+    let session = ZooKeeperSession::of(&in_phase(config, SecurityPhase::Used).unwrap_or_else(|_| config.clone()));
+    let users = session.ask(CLUSTER_TIMEOUT, |client| async move { Ok(acls::hidden_users(&client).await?) }).await;
+    session.close().await;
+    let users = match users {
+        Ok(users) if users.is_empty() => return None,
+        Ok(users) => users.join(", ").replace(char::is_control, "?"),
+        Err(error) => format!("they cannot be listed: {error}"),
+    };
+    Some(format!(
+        "the way back deletes the passwords of SCRAM users, which every client of ZooKeeper could read otherwise: {users}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The low bits choose the bucket (`String.hashCode`, `HashMap.hash`).
+    fn java_hash(name: &str) -> u32 {
+        let code = name.bytes().fold(0_u32, |code, byte| code.wrapping_mul(31).wrapping_add(byte.into()));
+        code ^ (code >> 16)
+    }
+
+    #[test]
+    fn the_first_user_comes_before_each_super_user_in_a_hash_map_of_java() {
+        assert_eq!(java_hash(FIRST_USER) % 65_536, 0);
+        assert_eq!([ADMIN_USER, crate::config::security::NODE_USER].map(|name| java_hash(name) % 16), [9, 15]);
+    }
 }

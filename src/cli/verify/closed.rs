@@ -1,13 +1,14 @@
 //! The checks of `verify` that prove the promises of `[security] enabled` on the running cluster.
 //!
-//! Effects: connects to every port of every node, also without a login; creates and deletes a user without rights.
+//! Effects: connects to every port of every node, also without a login; creates users without rights.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::apply::securing::users;
 use crate::client::connection::connector::Connector;
 use crate::client::connection::parallel::in_parallel;
-use crate::client::kafka::broker::{BrokerClient, KafkaErrorKind};
+use crate::client::kafka::broker::{BrokerClient, KafkaError, KafkaErrorKind};
 use crate::client::kafka::quorum::Controller;
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::rights::Right;
@@ -15,11 +16,10 @@ use crate::client::zookeeper::acls::{self, USERS};
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::cluster::store::topic_settings::{TOPIC, denies_others};
 use crate::config::security::SecurityPhase;
-use crate::config::{Config, Property};
+use crate::config::{Config, Node, Property};
 use crate::machine::chosen_security::in_phase;
 use crate::model::Role;
 
-use super::topic::random_name;
 use super::{Failure, PATIENCE, Verifier};
 
 /// A firewall may drop the packets to a port that is closed.
@@ -80,16 +80,20 @@ impl Verifier<'_> {
         self.check("authorizer", "each broker and controller has an authorizer", first.map_or(Ok(()), Err));
     }
 
-    /// A user without ACLs must be denied. Its password is never shown, so a user that an interruption leaves is harmless.
+    /// A user without ACLs must be denied. It stays in the cluster, with a password that is not kept anywhere.
+    ///
+    /// A deletion would wake a fault of KRaft: a node that replays it while it knows no user drops all users of the same
+    /// replay (`ScramDelta.apply`). That replay sees only the last record of each name. So creating the users of all nodes
+    /// makes each earlier deletion of one of them harmless.
     async fn stranger(&mut self) {
-        let (user, limit) = (format!("kafka-node-verify-{}", self.config.this_node().name), self.call_limit());
         let text = "each broker denies a user without ACLs";
-        let password = random_name().unwrap_or_default();
+        let (user, limit) = (user_of(self.config.this_node()), self.call_limit());
+        let password = users::random_password().unwrap_or_default();
         let (Some(connector), Some(via)) = (as_user(self.config, &user, &password), self.local_broker()) else {
             return;
         };
         let Ok(controller) = self.controller(via).await else { return };
-        match self.brokers[controller].client.set_user(&user, Some(&password), limit).await {
+        match create_users(self.config, &mut self.brokers[controller].client, &password, limit).await {
             Ok(()) => {}
             Err(error) if matches!(error.kind, KafkaErrorKind::Version(_)) || error.is(Reason::UnsupportedVersion) => {
                 return self
@@ -103,9 +107,14 @@ impl Verifier<'_> {
         let addresses: Vec<String> = self.brokers.iter().map(|broker| broker.client.address().to_owned()).collect();
         let result = self.retry(PATIENCE, async |this| {
             for address in &addresses {
-                // A broker learns of the user a moment later.
-                let denied = connector.client(address.clone()).denied_rights(this.call_limit()).await;
-                let denied = denied.map_err(|error| Failure::Temporary(error.to_string()))?;
+                let denied = match connector.client(address.clone()).denied_rights(this.call_limit()).await {
+                    Ok(denied) => denied,
+                    // A broker learns of the password a moment later, and the first `verify` of another node may replace it.
+                    Err(error) => {
+                        this.brokers[controller].client.set_user(&user, &password, limit).await?;
+                        return Err(Failure::Temporary(error.to_string()));
+                    }
+                };
                 if !denied.is_some_and(|denied| denied.rights.contains(&Right::AlterCluster)) {
                     let why = "see allow.everyone.if.no.acl.found, and the ACLs for User:*";
                     return Err(Failure::Permanent(format!("at {address} it may change the ACLs: {why}")));
@@ -114,18 +123,40 @@ impl Verifier<'_> {
             Ok(())
         });
         let result = result.await;
-        let deleted = self.brokers[controller].client.set_user(&user, None, limit).await;
-        self.check(
-            "denies",
-            text,
-            result.and(deleted.map_err(|error| format!("cannot delete the user {user}: {error}"))),
-        );
+        self.check("denies", text, result);
+        self.same_users().await;
+    }
+
+    /// With KRaft each broker has its own copy of the users, and a restart can drop some from it (see `stranger`).
+    async fn same_users(&mut self) {
+        if !self.config.uses_controllers() || self.brokers.len() < 2 {
+            return;
+        }
+        let result = self.retry(PATIENCE, async |this| {
+            let (limit, mut known) = (this.call_limit(), Vec::new());
+            for broker in &mut this.brokers {
+                known.push((broker.client.address().to_owned(), broker.client.scram_users(limit).await?));
+            }
+            let all = BTreeSet::from_iter(known.iter().flat_map(|(_, users)| users));
+            for (address, users) in &known {
+                let missing = Vec::from_iter(all.iter().filter(|user| !users.contains(user)).map(|user| user.as_str()));
+                if !missing.is_empty() {
+                    let missing = missing.join(", ").replace(char::is_control, "?");
+                    return Err(Failure::Temporary(format!(
+                        "{address} lacks {missing}: set the password of each again"
+                    )));
+                }
+            }
+            Ok(())
+        });
+        let result = result.await;
+        self.check("same-users", "each broker has the same SCRAM users", result);
     }
 
     async fn super_names(&mut self) {
         match users::with_super_names(self.config).await {
             Ok(found) => {
-                let result = if found.is_empty() { Ok(()) } else { Err(users::problem(&found)) };
+                let result = if found.is_empty() { Ok(()) } else { Err(users::problem(self.config, &found).await) };
                 self.check("super-users", "no SCRAM user has the name of a super user", result);
             }
             Err(error) => self.note("super-users", format!("cannot list the SCRAM users: {error}")),
@@ -156,6 +187,29 @@ impl Verifier<'_> {
         };
         self.check("znodes", "only Kafka may change its znodes, or read those with credentials", result);
     }
+}
+
+/// The user with which `verify` logs in on `node`. Each node has its own, so that all can run it at the same time.
+fn user_of(node: &Node) -> String {
+    format!("kafka-node-verify-{}", node.name)
+}
+
+/// Gives this node's user the `password`. With KRaft, also creates the missing users of the other nodes.
+async fn create_users(
+    config: &Config,
+    controller: &mut BrokerClient,
+    password: &str,
+    limit: Duration,
+) -> Result<(), KafkaError> {
+    let own = user_of(config.this_node());
+    controller.set_user(&own, password, limit).await?;
+    if config.uses_controllers() {
+        let existing = controller.scram_users(limit).await?;
+        for user in config.nodes.iter().map(user_of).filter(|user| *user != own && !existing.contains(user)) {
+            controller.set_user(&user, password, limit).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The address of each listener of each node, and whether it has TLS.

@@ -1,14 +1,12 @@
 //! SCRAM users, and the ACLs that protect kafka-node's own topics.
 //!
-//! Effects: sends requests to a broker; creates and deletes users, and creates ACLs.
+//! Effects: sends requests to a broker; creates users and ACLs.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
+use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
@@ -40,26 +38,18 @@ impl BrokerClient {
         Ok(answer.results.iter().map(|result| result.user.to_string()).collect())
     }
 
-    /// Gives `user` a random `password` for SCRAM-SHA-512, or with `None` deletes it. With ZooKeeper only the controller
-    /// accepts that.
-    pub(crate) async fn set_user(
-        &mut self,
-        user: &str,
-        password: Option<&str>,
-        limit: Duration,
-    ) -> Result<(), KafkaError> {
-        let (name, mut request) =
-            (StrBytes::from_string(user.to_owned()), api::AlterUserScramCredentialsRequest::default());
-        if let Some(password) = password {
-            // No table helps against a random password, so any salt will do.
-            let (salt, mut salted) = (user.as_bytes(), [0; SHA512_OUTPUT_LEN]);
-            derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt, password.as_bytes(), &mut salted);
-            let new = ScramCredentialUpsertion::default().with_name(name).with_mechanism(SHA_512);
-            let new = new.with_iterations(ITERATIONS.get().cast_signed()).with_salt(Bytes::copy_from_slice(salt));
-            request.upsertions.push(new.with_salted_password(Bytes::copy_from_slice(&salted)));
-        } else {
-            request.deletions.push(ScramCredentialDeletion::default().with_name(name).with_mechanism(SHA_512));
-        }
+    /// Gives `user` a random `password` for SCRAM-SHA-512. With ZooKeeper only the controller accepts that.
+    pub(crate) async fn set_user(&mut self, user: &str, password: &str, limit: Duration) -> Result<(), KafkaError> {
+        // No table helps against a random password, so any salt will do.
+        let (salt, mut salted) = (user.as_bytes(), [0; SHA512_OUTPUT_LEN]);
+        derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt, password.as_bytes(), &mut salted);
+        let new = ScramCredentialUpsertion::default()
+            .with_name(StrBytes::from_string(user.to_owned()))
+            .with_mechanism(SHA_512)
+            .with_iterations(ITERATIONS.get().cast_signed())
+            .with_salt(Bytes::copy_from_slice(salt))
+            .with_salted_password(Bytes::copy_from_slice(&salted));
+        let request = api::AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]);
         let answer: api::AlterUserScramCredentialsResponse = self.call(ALTER_USERS, limit, &request).await?;
         answer.results.iter().try_for_each(|it| self.check_code(ALTER_USERS, it.error_code, it.error_message.as_ref()))
     }

@@ -53,22 +53,44 @@ fn change(path: &str, acls: &[Acl], protects: bool) -> Option<Vec<Acl>> {
     Some(wanted(path, protects)).filter(|wanted| !stays && of_world(acls) != of_world(wanted))
 }
 
-/// Deletes the SCRAM keys that only Kafka may read. With them, anybody could guess the passwords offline.
-async fn delete_hidden_keys(client: &Client) -> Result<(), Error> {
-    for user in present(client.list_children(USERS).await)?.unwrap_or_default() {
-        let path = format!("{USERS}/{user}");
+/// A user whose SCRAM keys only Kafka may read.
+struct HiddenUser {
+    name: String,
+    /// The content of its znode without the keys.
+    rest: Value,
+    version: i32,
+}
+
+async fn find_hidden_users(client: &Client) -> Result<Vec<HiddenUser>, Error> {
+    let mut found = Vec::new();
+    for name in present(client.list_children(USERS).await)?.unwrap_or_default() {
+        let path = format!("{USERS}/{name}");
         let Some(((acls, _), (data, stat))) =
             present(client.get_acl(&path).await)?.zip(present(client.get_data(&path).await)?)
         else {
             continue;
         };
-        let mut znode: Value = serde_json::from_slice(&data).unwrap_or_default();
+        let mut rest: Value = serde_json::from_slice(&data).unwrap_or_default();
         if of_world(&acls).is_none()
-            && let Some(settings) = znode.get_mut("config").and_then(Value::as_object_mut)
+            && let Some(settings) = rest.get_mut("config").and_then(Value::as_object_mut)
+            && settings.keys().any(|key| key.starts_with("SCRAM-"))
         {
             settings.retain(|key, _| !key.starts_with("SCRAM-"));
-            client.set_data(&path, znode.to_string().as_bytes(), Some(stat.version)).await?;
+            found.push(HiddenUser { name, rest, version: stat.version });
         }
+    }
+    Ok(found)
+}
+
+/// The users whose keys [`set_all`] deletes when it opens the znodes.
+pub(crate) async fn hidden_users(client: &Client) -> Result<Vec<String>, Error> {
+    Ok(find_hidden_users(client).await?.into_iter().map(|user| user.name).collect())
+}
+
+/// Deletes the SCRAM keys that only Kafka may read. With them, anybody could guess the passwords offline.
+async fn delete_hidden_keys(client: &Client) -> Result<(), Error> {
+    for HiddenUser { name, rest, version } in find_hidden_users(client).await? {
+        client.set_data(&format!("{USERS}/{name}"), rest.to_string().as_bytes(), Some(version)).await?;
     }
     Ok(())
 }

@@ -10,12 +10,16 @@ use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
 use crate::diagnosis::node::{access, examine};
+use crate::jvm::former::properties;
 use crate::machine::host::HostRoot;
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::preflight::{self, Examiner, Occasion};
+use crate::model::Role;
+use crate::preflight::{self, Examiner, Occasion, plan_here};
 use crate::report::ask;
+use crate::takeover::import::effective;
+use crate::takeover::irreversible::{of_takeover, of_way_back};
 use crate::takeover::procedure::Facts;
-use crate::takeover::service::Jvm;
+use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::steps::UNIT;
 
 use super::act::{old_services, read_record};
@@ -46,6 +50,25 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
     let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
     let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
     Ok(Facts { recorded, running, supervised, user })
+}
+
+/// What the takeover could not undo, or with `back` its way back, in sentences.
+pub(crate) fn irreversible(config: &Config, facts: &Facts, back: bool) -> Vec<String> {
+    let plan = if back { plan_here(config.clone()).ok() } else { None };
+    let of_service = |OldService { jvm, .. }: &OldService| {
+        let old = effective(jvm, &std::fs::read(&jvm.properties).ok()?);
+        let rendered =
+            plan.as_ref().and_then(|plan| plan.service(jvm.role)).map(|it| properties(it).into_iter().collect());
+        let harms = match jvm.role {
+            role if back => of_way_back(role, &old, config, rendered.as_ref()),
+            Role::Kafka => of_takeover(&old, config),
+            Role::Controller | Role::ZooKeeper => Vec::new(),
+        };
+        let file = if back { jvm.properties.display().to_string() } else { "kafka-node's configuration".to_owned() };
+        Some(Vec::from_iter(harms.iter().map(|harm| format!("with {file}, {harm}"))))
+    };
+    let services = if back { &facts.recorded } else { &facts.running };
+    services.iter().filter_map(of_service).flatten().collect()
 }
 
 /// Compares the running services with kafka-node's plan, and checks whether kafka-node could start in their place.

@@ -11,12 +11,13 @@ use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::kafka::settings::{Alteration, Resource};
-use crate::config::{ClusterKind, Config};
+use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::machine::node_config::load_in_phase;
-use crate::model::{BrokerId, Role};
+use crate::model::{BrokerId, Release, Role};
 use crate::upgrade::kraft::inventory;
 use crate::upgrade::kraft::proofs::with_session;
+use crate::upgrade::stages::document::Upgrade;
 
 use super::stored::{AFTER, BEFORE, Broker, DIFFERENCE, DROPPED, MIN_INSYNC, SEGMENT_BYTES, Stored};
 use super::{carry, judge};
@@ -57,16 +58,31 @@ pub async fn read(config: &Config, limit: Duration) -> Result<Stored, String> {
     Ok(stored)
 }
 
-/// Fails with the obstacles if the cluster cannot run Kafka `to`.
-pub async fn prove(config: &Config, to: &str, limit: Duration) -> Result<(), String> {
-    let obstacles = judge::obstacles(&read(config, limit).await?, to);
+/// Fails with the obstacles if the cluster cannot run the release of `upgrade`.
+pub async fn prove(config: &Config, upgrade: &Upgrade, limit: Duration) -> Result<(), String> {
+    let obstacles = judge::obstacles(&read(config, limit).await?, &upgrade.to.kafka, &releases(upgrade));
     if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; also, ")) }
 }
 
-/// Applies [`carry::to_kafka_4`]. Returns one line for each change.
-pub async fn carry_over(config: &Config, keeps_dropped: bool, limit: Duration) -> Result<Vec<String>, String> {
-    let changes = carry::to_kafka_4(&read(config, limit).await?, keeps_dropped);
-    Brokers::find(config, limit).await?.alter(&changes).await
+/// Applies [`carry::to_kafka_4`], unless a broker would forget a time. Returns one line for each change.
+pub async fn carry_over(
+    config: &Config,
+    upgrade: &Upgrade,
+    keeps_dropped: bool,
+    limit: Duration,
+) -> Result<Vec<String>, String> {
+    let stored = read(config, limit).await?;
+    if let Some(node) = carry::would_forget(&stored, &releases(upgrade)).first() {
+        return Err(format!(
+            "a stored default would make the broker on {node} forget the retention or roll time of its file (KAFKA-17584): \
+             abort the upgrade, follow kafka-node check, and start the upgrade again"
+        ));
+    }
+    Brokers::find(config, limit).await?.alter(&carry::to_kafka_4(&stored, keeps_dropped)).await
+}
+
+fn releases(upgrade: &Upgrade) -> Vec<(String, Release)> {
+    upgrade.nodes.iter().map(|it| (it.node.clone(), it.runs.clone())).collect()
 }
 
 /// Applies [`carry::min_insync`] to the values with which the brokers run. Returns a line if that changes something.
@@ -87,11 +103,8 @@ pub async fn strangers(config: &Config, client: &mut BrokerClient, limit: Durati
 }
 
 fn without_brokers(config: &Config) -> Stored {
-    let down = Broker { is_down: true, ..Broker::default() };
-    Stored {
-        brokers: config.nodes_with(Role::Kafka).map(|it| (it.broker, down.clone())).collect(),
-        ..Stored::default()
-    }
+    let down = |node: &Node| Broker { node: node.name.to_string(), is_down: true, ..Broker::default() };
+    Stored { brokers: config.nodes_with(Role::Kafka).map(|it| (it.broker, down(it))).collect(), ..Stored::default() }
 }
 
 /// Replaces the dynamic settings of `running` by those in ZooKeeper. A broker omits a password that it cannot decrypt.
@@ -144,7 +157,7 @@ impl Brokers {
             if levels.built_in.contains_key(DIFFERENCE.1) {
                 old = Some(client);
             }
-            *broker = Broker { is_down: false, dynamic: levels.broker, file: levels.file };
+            *broker = Broker { node: broker.node.clone(), is_down: false, dynamic: levels.broker, file: levels.file };
         }
         stored.is_before_4 = old.is_some();
         // Kafka 4 hides the settings that it does not know.

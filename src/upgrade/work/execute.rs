@@ -205,7 +205,7 @@ impl UpgradeWorker<'_> {
                 }
             }
             Task::CarrySettings { keeps_dropped } => {
-                self.lines.extend(apply::carry_over(config, *keeps_dropped, CLUSTER_TIMEOUT).await?);
+                self.lines.extend(apply::carry_over(config, &work.upgrade, *keeps_dropped, CLUSTER_TIMEOUT).await?);
             }
             Task::RaiseFeatures(kafka) => {
                 self.lines.extend(raise(config, &work.upgrade, kafka, CLUSTER_TIMEOUT).await?)
@@ -242,7 +242,7 @@ impl UpgradeWorker<'_> {
             Proof::Storable => inventory::check_storable(config, CLUSTER_TIMEOUT).await?,
             Proof::Written => await_written(config, CLUSTER_TIMEOUT).await?,
             Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
-            Proof::Settings => apply::prove(config, &work.upgrade.to.kafka, CLUSTER_TIMEOUT).await?,
+            Proof::Settings => apply::prove(config, &work.upgrade, CLUSTER_TIMEOUT).await?,
             Proof::Readable => {
                 let snapshot = read_snapshot(config, CLUSTER_TIMEOUT).await;
                 if let Some(unread) = snapshot.unread.first() {

@@ -29,6 +29,7 @@ const ELSEWHERE: &[&str] = &[
     "leader-copy-damaged",
     "transaction-hanging",
     "retention-blocked",
+    "retention-forgotten",
     "zookeeper-acl-login",
     "certificate-dynamic",
     "certificate-expired",

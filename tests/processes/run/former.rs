@@ -157,6 +157,14 @@ fn a_slow_start_a_kill_and_a_change_of_directory_are_no_reason_to_go_back() {
 }
 
 #[test]
+fn a_jvm_does_not_go_back_to_settings_that_admit_more_clients() {
+    let mut node = proven(220, "zookeeper.properties.superUser = 'intern'");
+    restart(&mut node, FAILS);
+    node.status_with("failed", |status| says(status, "backoff"));
+    assert_eq!(failures(&node), 0, "{}", node.log());
+}
+
+#[test]
 fn a_failure_that_the_former_settings_share_ends_with_the_configured_ones() {
     let mut node = proven(225, "");
     fs::write(node.path("run/script-zookeeper"), "refuse\nexit 1 20").expect("written");

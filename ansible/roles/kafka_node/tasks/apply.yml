@@ -70,13 +70,10 @@
         quiet: true
       when: not ansible_check_mode and applies | bool and not kafka_node_allow_irreversible | bool
 
-    # The cluster can change between the two plans. kafka-node 0.3.0 has neither the field nor the option.
     - name: Let kafka-node apply the configuration
       ansible.builtin.command: >-
-        kafka-node apply --yes --json {{ '--reversible' if is_guarded | bool else '' }}
+        kafka-node apply --yes --json {{ '--allow-irreversible' if kafka_node_allow_irreversible | bool else '--reversible' }}
         {{ '--allow-unchecked' if kafka_node_allow_unchecked | bool else '' }}
-      vars:
-        is_guarded: "{{ not kafka_node_allow_irreversible | bool and 'irreversible' in kafka_node_accepted.stdout | from_json }}"
       register: kafka_node_applied
       changed_when: kafka_node_applied.rc == 0 and (kafka_node_applied.stdout | from_json).changed
       when: not ansible_check_mode and applies | bool

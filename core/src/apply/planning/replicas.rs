@@ -8,9 +8,9 @@ use crate::config::Node;
 use crate::membership::moves::Transfer;
 use crate::membership::placement::{self, Goal, Job, Layout, Move, Partition, Placement};
 use crate::model::ObjectionCode::{
-    FilesNotApplied, LayoutUnreadable, MovesCancelling, MovesForeign, NodeSilent, ReplicasUnplaced,
+    FilesNotApplied, KafkaTooOld, LayoutUnreadable, MovesCancelling, MovesForeign, NodeSilent, ReplicasUnplaced,
 };
-use crate::model::{BrokerId, Objection, Role, size};
+use crate::model::{BrokerId, KafkaFault, Objection, Role, size};
 
 use super::entries::{doubtful_id, strangers, unknown_entry};
 use super::nodes::broker_down;
@@ -52,6 +52,7 @@ impl Planner<'_> {
         if !self.config.nodes_with(Role::Kafka).any(drains) && goal.fill.is_empty() && goal.directories.is_empty() {
             return;
         }
+        self.check_copies_are_safe();
         if self.must_await_cancelled_moves(&goal, &holders) {
             return self.objections.push(still_cancelling());
         }
@@ -65,6 +66,18 @@ impl Planner<'_> {
         if !placement.moves.is_empty() {
             let reason = self.reason_of_moves(&goal, &holders, &placement);
             self.add(Stage::Move { goal }, reason);
+        }
+    }
+
+    fn check_copies_are_safe(&mut self) {
+        for report in self.known.reports.iter().filter(|report| !report.removed_directories.is_empty()) {
+            if self.config.uses_controllers() && KafkaFault::MisplacesCopies.is_in(&report.kafka) {
+                let text = format!(
+                    "with KRaft, Kafka {} can lose track of a replica that moves to another disk (KAFKA-16297): upgrade Kafka first",
+                    report.kafka
+                );
+                self.objections.push(KafkaTooOld.because(text).on(&report.node));
+            }
         }
     }
 
@@ -197,7 +210,8 @@ impl Planner<'_> {
             }
             Some(Transfer::Directory { of: (topic, index), broker, from, to }) => format!(
                 "partitions are being reassigned: broker {broker} copies {topic}-{index} from {from} to {to}; wait until \
-                 that has ended, or cancel it with kafka-reassign-partitions.sh by moving the replica to {from}"
+                 that has ended, or cancel it with kafka-reassign-partitions.sh by moving the replica to {from}; before Kafka 4.2, \
+                 restart the broker after that (KAFKA-19458)"
             ),
         };
         self.objections.push(MovesForeign.because(text));

@@ -4,4 +4,4 @@
 pub mod old_port;
 pub(super) mod passwords;
 pub mod phases;
-pub(super) mod stages;
+pub mod stages;

@@ -42,7 +42,7 @@ pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Res
 /// The stages that undo `flow` if it is aborted now. Empty unless it secures the cluster, and closes no port yet.
 ///
 /// An abort asks no node, so that it also works while one is down. Everything comes from the stages of `flow`.
-pub(crate) fn way_back(flow: &Workflow<Stage>) -> Vec<Stage> {
+pub fn way_back(flow: &Workflow<Stage>) -> Vec<Stage> {
     let Some(highest_before) = pause_ahead(flow) else { return Vec::new() };
     if !begun(flow).any(Stage::is_of_securing) {
         return Vec::new();

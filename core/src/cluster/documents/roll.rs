@@ -31,6 +31,10 @@ pub struct RollDoc {
     /// Whether it is a stage of `kafka-node apply`. kafka-node 0.4.0 drops this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_of_apply: Option<bool>,
+    /// The fingerprint of the files in which the command has found nothing that cannot be undone, or only what the
+    /// operator has agreed to. A node with other files refuses its step if its broker would delete more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub examined: Option<String>,
     /// The roll pauses when its first node is done, until the `resume` of this command. That `resume` removes the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_after_first: Option<WorkCommand>,
@@ -173,6 +177,7 @@ impl RollDoc {
             by: by.to_owned(),
             because: because.to_owned(),
             is_of_apply: Some(false),
+            examined: None,
             pause_after_first: None,
             since: since.to_owned(),
             state,

@@ -27,7 +27,8 @@ pub enum Cause {
     Leaves,
     #[error("the partition has no leader to copy from")]
     NoLeader,
-    #[error("the log directory {0} is offline; stop that node, replace the disk, and start it")]
+    /// Before Kafka 4.2, the end of a copy can take a sound directory offline (KAFKA-19571).
+    #[error("the log directory {0} is offline; restart that node, and replace the disk if that does not help")]
     Offline(String),
     #[error("cordoned.log.dirs of that broker forbids the move; remove that setting")]
     Cordoned,

@@ -53,7 +53,8 @@ pub enum Cause {
     Directory(BrokerId),
     #[error(
         "broker {0} has begun a copy to {1}, which would not keep {KEEP_FREE}% of its disk free; delete data, or \
-         cancel the copy with kafka-reassign-partitions.sh by moving the replica to its present directory"
+         cancel the copy with kafka-reassign-partitions.sh by moving the replica to its present directory; before \
+         Kafka 4.2, restart the broker after that (KAFKA-19458)"
     )]
     Arriving(BrokerId, String),
 }

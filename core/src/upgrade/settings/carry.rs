@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::Release;
 use crate::model::settings::{Alteration, Resource, Settings};
 use crate::plan::features::of_release;
 
@@ -38,6 +39,12 @@ pub fn to_kafka_4(stored: &Stored, keeps_dropped: bool) -> Vec<Alteration> {
         (!values.is_empty()).then_some(Alteration { resource, values })
     };
     stored.dynamic().filter_map(alteration).collect()
+}
+
+/// The nodes whose broker would forget a time of its file through [`to_kafka_4`]. `releases` has what each node runs.
+pub fn would_forget(stored: &Stored, releases: &[(String, Release)]) -> BTreeSet<String> {
+    let changes_a_default = to_kafka_4(stored, false).iter().any(|it| !matches!(it.resource, Resource::Topic(_)));
+    if changes_a_default { stored.forgetful(releases) } else { BTreeSet::new() }
 }
 
 fn of_topic(stored: &Stored, topic: &Settings, key: Key) -> Option<i64> {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::settings::{Resource, Settings};
-use crate::model::{BrokerId, Counted, Version};
+use crate::model::{BrokerId, Counted, Release, Version};
 
 use super::carry::{ELIGIBLE_LEADERS, UNLIMITED, has_eligible_leaders, min_insync, to_kafka_4};
 use super::stored::{AFTER, BEFORE, DIFFERENCE, DROPPED, MIN_INSYNC, SEGMENT_BYTES, Stored, number};
@@ -25,8 +25,17 @@ const PASSWORDS: [&str; 5] = [
 const LISTENERS: [&str; 3] = ["listeners", "advertised.listeners", "listener.security.protocol.map"];
 const REPORTERS: &str = "metric.reporters";
 
-/// What the operator must change before the cluster can run Kafka `to`.
-pub fn obstacles(stored: &Stored, to: &str) -> Vec<String> {
+/// What the operator must change before the cluster can run Kafka `to`. `releases` has what each node runs.
+pub fn obstacles(stored: &Stored, to: &str, releases: &[(String, Release)]) -> Vec<String> {
+    // These remedies change a default for logs.
+    let forgetful = stored.forgetful(releases);
+    let restart_first = |what: &str| {
+        format!(
+            "{what}, and a change of that now would make the brokers on {} forget the retention or roll time of their file \
+             (KAFKA-17584): first run kafka-node roll restart, and then this command again",
+            counted(&forgetful)
+        )
+    };
     let mut found = Vec::new();
     let small = having(stored, |resource, settings| {
         let key = SEGMENT_BYTES.of(resource);
@@ -34,7 +43,12 @@ pub fn obstacles(stored: &Stored, to: &str) -> Vec<String> {
         let bytes = number(settings, key).filter(|bytes| is_checked && *bytes < SMALLEST_SEGMENT);
         bytes.map(|bytes| format!("{key}={bytes}")).into_iter().collect()
     });
+    let has_small_default =
+        stored.dynamic().any(|(_, it)| number(it, SEGMENT_BYTES.1).is_some_and(|it| it < SMALLEST_SEGMENT));
     found.extend(small.map(|(all, first)| {
+        if has_small_default && !forgetful.is_empty() {
+            return restart_first(&format!("Kafka {to} refuses segments below 1 MiB ({all})"));
+        }
         format!(
             "Kafka {to} refuses segments below 1 MiB ({all}): raise each value, such as with kafka-configs.sh --alter {} --add-config {}={SMALLEST_SEGMENT}",
             first.options(),
@@ -44,8 +58,14 @@ pub fn obstacles(stored: &Stored, to: &str) -> Vec<String> {
     if stored.is_in_zookeeper {
         found.extend(not_copied(stored));
     }
-    if has_eligible_leaders(to) {
-        found.extend(min_insync(stored).err());
+    if has_eligible_leaders(to)
+        && let Err(remedy) = min_insync(stored)
+    {
+        found.push(if forgetful.is_empty() {
+            remedy
+        } else {
+            restart_first(&format!("the brokers differ in {MIN_INSYNC}"))
+        });
     }
     found
 }
@@ -97,6 +117,15 @@ pub fn notes(stored: &Stored, to: &str, skipped: &BTreeSet<String>) -> Vec<Strin
     }));
     notes.extend(strangers(&stored.strangers));
     notes
+}
+
+/// The note about the stage in which the brokers of these `nodes` only restart.
+pub fn restarts_first(nodes: &BTreeSet<String>) -> String {
+    format!(
+        "step 1 restarts the brokers on {} with their present release, so that they have their retention and roll times in \
+         milliseconds: otherwise the stored default would make them forget those (KAFKA-17584). The step waits until each node has this release of kafka-node",
+        counted(nodes)
+    )
 }
 
 /// The changes of `carry`, one line for each setting.

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::BrokerId;
 use crate::model::settings::{Resource, Settings};
+use crate::model::{BrokerId, KafkaFault, Release};
+use crate::plan::log_times::forgettable;
 
 /// The name of a setting for topics, and for brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,7 @@ pub struct Stored {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
+    pub node: String,
     /// It is not running, so only what ZooKeeper and the configuration have is known.
     pub is_down: bool,
     /// Set with `kafka-configs.sh` for this broker.
@@ -62,6 +64,15 @@ impl Stored {
         let topics = self.topics.iter().map(|(name, settings)| (Resource::Topic(name.clone()), settings));
         let brokers = self.brokers.iter().map(|(id, broker)| (Resource::Broker(*id), &broker.dynamic));
         topics.chain(brokers).chain([(Resource::Cluster, &self.cluster)])
+    }
+
+    /// The nodes whose running broker forgets a time of its file when a default for logs changes. `releases` has what each
+    /// node runs.
+    pub(super) fn forgetful(&self, releases: &[(String, Release)]) -> BTreeSet<String> {
+        let has_fault =
+            |node: &String| releases.iter().any(|(it, runs)| it == node && KafkaFault::ForgetsTimes.is_in(&runs.kafka));
+        let at_risk = self.brokers.values().filter(|it| has_fault(&it.node) && !forgettable(&it.file).is_empty());
+        at_risk.map(|broker| broker.node.clone()).collect()
     }
 
     /// The value that applies to a broker, unless that is Kafka's default.

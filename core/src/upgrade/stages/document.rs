@@ -38,7 +38,10 @@ const MAX_STAGES: usize = 16;
 const WATCH_SECONDS: u64 = 60;
 const WHAT: &str = "the upgrade";
 /// The format version of an unfinished upgrade with a choice that kafka-node 0.6.0 would drop with its next write.
-const LATEST_FORMAT: u64 = 2;
+const FORMAT_WITH_CHOICE: u64 = 2;
+/// The format version while the upgrade has [`Upgrade::restarts`]. A node that dropped them would store a default that
+/// makes those brokers delete records.
+const LATEST_FORMAT: u64 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeDoc {
@@ -84,6 +87,13 @@ pub struct Upgrade {
     /// The features that an operator has left out of that list.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub skipped_features: BTreeSet<String>,
+    /// The nodes whose broker restarts in the next stage, and keeps its release. That stage is the first one, and lets the
+    /// brokers read their times in milliseconds before the upgrade stores a default for logs.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarts: BTreeSet<String>,
+    /// For [`RollDoc::examined`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub examined: Option<String>,
     /// The levels of the cluster that the release `from` does not support. Only a view adds them, and never stores them.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     pub outgrown: Vec<String>,
@@ -142,8 +152,11 @@ impl Procedure for UpgradeDoc {
 
     fn render(&self) -> String {
         match &self.upgrade {
-            Some(upgrade) if upgrade.latest_choice().is_some() && !upgrade.is_over(None) => {
+            Some(upgrade) if !upgrade.restarts.is_empty() && !upgrade.is_over(None) => {
                 json::render_as(LATEST_FORMAT, self)
+            }
+            Some(upgrade) if upgrade.latest_choice().is_some() && !upgrade.is_over(None) => {
+                json::render_as(FORMAT_WITH_CHOICE, self)
             }
             Some(_) | None => json::render(self),
         }
@@ -301,8 +314,18 @@ impl Upgrade {
             reporting: BTreeSet::new(),
             features: Vec::new(),
             skipped_features: BTreeSet::new(),
+            restarts: BTreeSet::new(),
+            examined: None,
             outgrown: Vec::new(),
         }
+    }
+
+    /// The same upgrade, with a first stage in which the brokers of these `nodes` only restart.
+    pub fn with_restarts(mut self, nodes: BTreeSet<String>) -> Upgrade {
+        if !nodes.is_empty() {
+            self.flow.stages.insert(0, Stage::Release(Release { migration: None, ..self.from.clone() }));
+        }
+        Upgrade { restarts: nodes, ..self }
     }
 
     /// The name of a choice in this upgrade that kafka-node 0.6.0 does not know, if there is one.
@@ -373,6 +396,7 @@ impl Upgrade {
                 next.nodes.iter_mut().filter(|it| it.node == node.as_str()).for_each(|it| it.runs = release.clone());
             }
             next.done += 1;
+            next.restarts.clear();
         }
         text.extend(self.link_plan());
         let documents = self.stages.iter().position(|stage| *stage == Stage::Documents);
@@ -392,10 +416,11 @@ impl Upgrade {
 
     /// The version of Kafka that the nodes run after the next stage that names one.
     pub fn next_release(&self) -> &str {
-        let release = self.stages.iter().skip(self.done).find_map(|stage| match stage {
-            Stage::Release(release) | Stage::Migration(release) => Some(&release.kafka),
-            Stage::Protocol(_) | Stage::Documents | Stage::Features(_) => None,
-        });
+        let release =
+            self.stages.iter().skip(self.done + usize::from(!self.restarts.is_empty())).find_map(|stage| match stage {
+                Stage::Release(release) | Stage::Migration(release) => Some(&release.kafka),
+                Stage::Protocol(_) | Stage::Documents | Stage::Features(_) => None,
+            });
         release.unwrap_or(&self.to.kafka)
     }
 
@@ -529,6 +554,9 @@ impl Upgrade {
         let Some(stage) = self.stages.get(self.done) else { return Vec::new() };
         let step = |node: &NodeName| {
             let runs = &self.nodes.iter().find(|progress| progress.node == node.as_str())?.runs;
+            if !self.restarts.is_empty() {
+                return self.restarts.contains(node.as_str()).then(|| (node.clone(), runs.clone()));
+            }
             Some((node.clone(), stage.after(runs))).filter(|(_, after)| after != runs)
         };
         let mut steps: Vec<_> = order.iter().filter_map(step).collect();
@@ -561,7 +589,7 @@ impl Upgrade {
         if self.withdraws().is_some_and(|stage| self.missing(stage) > 0) {
             return self.clone();
         }
-        let mut upgrade = Upgrade { rewritten: false, is_agreed: false, ..self.clone() };
+        let mut upgrade = Upgrade { rewritten: false, is_agreed: false, restarts: BTreeSet::new(), ..self.clone() };
         upgrade.advance(at);
         for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
             if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {

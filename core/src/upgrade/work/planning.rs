@@ -10,8 +10,8 @@ use crate::model::ObjectionCode::{FeaturesTooNew, MetadataTooOld, MigrationUnsup
 use crate::model::{MigrationPhase, Objection, Release, Version, WorkCommand};
 use crate::plan::features::{UNREADABLE_OFFSETS, may_change, newer_than, suits, too_old_for};
 use crate::upgrade::kraft::secured;
-use crate::upgrade::settings::judge;
 use crate::upgrade::settings::stored::Stored;
+use crate::upgrade::settings::{carry, judge};
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::features::{after_migration, changes, unskippable};
 use crate::upgrade::stages::finish::Finish;
@@ -33,6 +33,8 @@ pub struct Request {
     pub pause_before_finish: bool,
     /// The features that keep their level.
     pub skipped_features: BTreeSet<String>,
+    /// For [`RollDoc::examined`].
+    pub examined: Option<String>,
 }
 
 /// What is known about the cluster. The first four fields are known from the beginning.
@@ -149,9 +151,10 @@ impl Known {
     }
 
     /// The notes about the stored settings for an upgrade to Kafka 4, unless they block it.
-    fn judge_settings(&self, request: &Request, to: &str) -> Result<Vec<String>, Unplanned> {
+    fn judge_settings(&self, request: &Request, to: &str, answers: &[CheckAnswer]) -> Result<Vec<String>, Unplanned> {
         let stored = self.settings.as_ref().ok_or(Unplanned::Needs(Need::Settings))?;
-        refuse(to, judge::obstacles(stored, to).into_iter().map(|text| StoredSetting.because(text)).collect())?;
+        let obstacles = judge::obstacles(stored, to, &nodes(answers));
+        refuse(to, obstacles.into_iter().map(|text| StoredSetting.because(text)).collect())?;
         Ok(judge::notes(stored, to, &request.skipped_features))
     }
 
@@ -191,6 +194,7 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     if planned.upgrade.stages.is_empty() {
         return Ok(planned);
     }
+    planned.upgrade.examined.clone_from(&request.examined);
     add_waits(&request, known, &mut planned);
     let upgrade = &planned.upgrade;
     if let Some(choice) = upgrade.latest_choice() {
@@ -227,7 +231,12 @@ fn add_waits(request: &Request, known: &Known, Planned { upgrade, notes }: &mut 
             }
             Stage::Documents | Stage::Features(_) => 0,
         };
-        let pause = plan_pause(WorkCommand::Upgrade, &Vec::from_iter(upgrade.stages.iter().map(restarted)));
+        let mut restarts = Vec::from_iter(upgrade.stages.iter().map(restarted));
+        // A broker that keeps its release shows nothing of the new one.
+        if let Some(first) = restarts.first_mut().filter(|_| !upgrade.restarts.is_empty()) {
+            *first = 0;
+        }
+        let pause = plan_pause(WorkCommand::Upgrade, &restarts);
         upgrade.pause_after_first = pause.stage;
         notes.push(pause.note);
     }
@@ -324,15 +333,22 @@ fn change_of_release(
     };
     let raises_features = !raised.is_empty();
     let advances = raises_features || !is_downgrade && runs.iter().any(|runs| runs.kafka != to);
-    let notes =
-        if advances && Version::of(to).is_kafka_4_or_later() { known.judge_settings(request, to)? } else { Vec::new() };
+    let mut notes = Vec::new();
+    let mut restarts = BTreeSet::new();
+    if advances && Version::of(to).is_kafka_4_or_later() {
+        notes = known.judge_settings(request, to, answers)?;
+        restarts.extend(known.settings.iter().flat_map(|stored| carry::would_forget(stored, &nodes(answers))));
+    }
+    if !restarts.is_empty() {
+        notes.push(judge::restarts_first(&restarts));
+    }
     let target = target(to, &runs);
     let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
         Some(from) if from.migration == target.migration => from.clone(),
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
     };
-    let mut upgrade = Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds);
+    let mut upgrade = Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds).with_restarts(restarts);
     if raises_features {
         upgrade.features = raised;
         upgrade.skipped_features.clone_from(&request.skipped_features);
@@ -356,7 +372,7 @@ fn migration(request: &Request, known: &Known, to: &str) -> Result<Planned, Unpl
         to,
         secured::disagreements(at_the_end).into_iter().map(|text| MigrationUnsupported.because(text)).collect(),
     )?;
-    let notes = known.judge_settings(request, to)?;
+    let notes = known.judge_settings(request, to, answers)?;
     let path = MigrationPath { kafka: to, bridge, cluster, fast: request.fast };
     let mut upgrade = Upgrade::migrate(path, nodes(answers), request.soak_seconds).with_links(at_the_end);
     upgrade.features = changes(&after_migration(bridge), to, &request.skipped_features);

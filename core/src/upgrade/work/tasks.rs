@@ -130,7 +130,11 @@ impl Work {
         let services = Vec::from_iter(writes.map(|(node, _)| (node.clone(), vec![Role::Controller, Role::Kafka])));
         let roll = RollDoc::plan(&upgrade.roll_id(), upgrade.verb(&steps), &upgrade.by, &because, at, nodes);
         let pause_after_first = upgrade.pause_of_roll(WorkCommand::Upgrade);
-        RollDoc { pause_after_first, ..roll.with_releases(&steps).with_services(&services) }
+        let roll = RollDoc { examined: upgrade.examined.clone(), pause_after_first, ..roll };
+        if upgrade.restarts.is_empty() {
+            return roll.with_releases(&steps).with_services(&services);
+        }
+        roll.with_services(&Vec::from_iter(steps.into_iter().map(|(node, _)| (node, vec![Role::Kafka]))))
     }
 
     /// The rolling restart, in the state that an operator has given to the upgrade in `doc`.

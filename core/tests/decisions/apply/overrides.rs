@@ -1,8 +1,9 @@
 //! Which properties of the files a dynamic setting overrides, and the command that ends that.
 
+use kafka_node_core::apply::forgotten;
 use kafka_node_core::apply::overrides::{
-    CHANGES_ACCESS, CHANGES_DURABILITY, DELETES_RECORDS, OTHER_BROKERS, Override, RESTART_FIRST, StoredSettings, find,
-    unread,
+    CHANGES_ACCESS, CHANGES_DURABILITY, DELETES_RECORDS, FORGETS_TIMES, OTHER_BROKERS, Override, RESTART_FIRST,
+    RETURNS_IF_DELETED, StoredSettings, find, unread,
 };
 use kafka_node_core::config::Config;
 use kafka_node_core::model::BrokerId;
@@ -34,11 +35,19 @@ fn stored(file: &str, of_second: &str, cluster: &str) -> StoredSettings {
         }
         (BrokerId(id), levels)
     };
-    StoredSettings { brokers: (1..=3).map(levels).collect(), keeps_min_insync: false }
+    StoredSettings { brokers: (1..=3).map(levels).collect(), ..StoredSettings::default() }
 }
 
 fn found(file: &str, of_second: &str, cluster: &str) -> Vec<Override> {
     find(&config(file), &stored(file, of_second, cluster))
+}
+
+fn options(it: &Override) -> &str {
+    it.options.as_deref().expect("a command")
+}
+
+fn with_release(stored: StoredSettings, release: &str) -> StoredSettings {
+    StoredSettings { releases: (1..=3).map(|id| (BrokerId(id), release.to_owned())).collect(), ..stored }
 }
 
 #[track_caller]
@@ -52,7 +61,7 @@ fn a_stored_retention_is_named_once_for_all_nodes_under_each_of_its_names() {
     for file in ["log.retention.ms=2592000000", "log.retention.minutes=43200", "log.retention.hours=720"] {
         let it = only(found(file, "", "log.retention.ms=86400000"));
         assert!(it.differs && it.cautions.is_empty() && it.text.ends_with("86400000 takes precedence"), "{it:?}");
-        assert_eq!(it.options, "--alter --entity-type brokers --entity-default --delete-config log.retention.ms");
+        assert_eq!(options(&it), "--alter --entity-type brokers --entity-default --delete-config log.retention.ms");
         assert_eq!(it.nodes, ["n1", "n2", "n3"]);
     }
     let both = only(found("log.retention.hours=24;log.retention.minutes=9999", "", "log.retention.ms=86400000"));
@@ -115,7 +124,7 @@ fn a_secret_is_neither_compared_nor_printed_and_goes_with_its_store() {
     let keys = ["location", "password"].map(|it| format!("listener.name.ssl.ssl.keystore.{it}"));
     let all = found(file, &format!("{}=/a/old.p12;{}={HIDDEN}", keys[0], keys[1]), "");
     assert_eq!(Vec::from_iter(all.iter().map(|it| it.differs)), [true, false]);
-    assert!(all.iter().all(|it| it.options.ends_with(&format!("--entity-name 2 --delete-config {}", keys.join(",")))));
+    assert!(all.iter().all(|it| options(it).ends_with(&format!("--entity-name 2 --delete-config {}", keys.join(",")))));
     assert!(!format!("{all:?}").contains("hunter2"), "{all:?}");
     assert!(!only(found("num.io.threads=${env:THREADS}", "num.io.threads=6", "")).differs);
 }
@@ -124,10 +133,10 @@ fn a_secret_is_neither_compared_nor_printed_and_goes_with_its_store() {
 fn a_default_that_kafka_keeps_is_set_and_not_deleted() {
     let file = "min.insync.replicas=2";
     let mut stored = stored(file, "", "min.insync.replicas=1");
-    assert!(only(find(&config(file), &stored)).options.ends_with("--delete-config min.insync.replicas"));
+    assert!(options(&only(find(&config(file), &stored))).ends_with("--delete-config min.insync.replicas"));
     stored.keeps_min_insync = true;
     assert!(
-        only(find(&config(file), &stored)).options.ends_with("--entity-default --add-config min.insync.replicas=2")
+        options(&only(find(&config(file), &stored))).ends_with("--entity-default --add-config min.insync.replicas=2")
     );
     assert_eq!(find(&config(""), &stored), [], "the files do not have it");
 }
@@ -170,7 +179,7 @@ fn a_key_store_and_a_trust_store_have_separate_commands() {
     let file = "ssl.keystore.location=/a;ssl.truststore.location=/b";
     let all =
         found(file, "listener.name.ssl.ssl.keystore.location=/c;listener.name.ssl.ssl.truststore.location=/d", "");
-    assert!(all.len() == 2 && all.iter().all(|it| !it.options.contains(',')), "{all:?}");
+    assert!(all.len() == 2 && all.iter().all(|it| !options(it).contains(',')), "{all:?}");
 }
 
 #[test]
@@ -186,4 +195,80 @@ fn a_cluster_default_overrides_the_properties_of_a_controller_too() {
     let text = "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\ncontroller.properties.'num.io.threads' = 4\n";
     let it = only(find(&read("n1", &format!("{text}{NODES}")), &stored("", "num.io.threads=5", "num.io.threads=6")));
     assert_eq!(it.on, Resource::Cluster);
+}
+
+#[test]
+fn no_default_for_logs_is_touched_while_a_broker_would_forget_its_retention() {
+    let file = "log.retention.hours=720;message.max.bytes=9;num.io.threads=4";
+    let with_millis = format!("{file};log.retention.ms=2592000000");
+    for (release, running, setting, is_advised) in [
+        ("2.6.0", file, "log.retention.ms=1209600000", false),
+        ("3.8.0", file, "message.max.bytes=8", false),
+        ("2.6.0", file, "num.io.threads=8", true),
+        ("2.6.0", with_millis.as_str(), "log.retention.ms=1209600000", true),
+        ("3.7.2", file, "log.retention.ms=1209600000", true),
+    ] {
+        for stored in [stored(running, setting, ""), stored(running, "", setting)] {
+            let it = only(find(&config(file), &with_release(stored, release)));
+            assert_eq!(
+                (it.options.is_some(), it.cautions != [FORGETS_TIMES]),
+                (is_advised, is_advised),
+                "{release} {it:?}"
+            );
+        }
+    }
+    let mut one_is_silent = with_release(stored(&with_millis, "", "message.max.bytes=8"), "2.6.0");
+    one_is_silent.brokers.remove(&BrokerId(3));
+    assert_eq!(only(find(&config(file), &one_is_silent)).options, None);
+}
+
+#[test]
+fn a_broker_that_has_forgotten_its_retention_is_named() {
+    let file = "log.retention.hours=720";
+    let kraft = read(
+        "n1",
+        &format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\nkafka.properties.'log.retention.hours' = 720\n{NODES}"),
+    );
+    let said = |config: &Config, release, running, cluster| {
+        let found = forgotten::find(config, &with_release(stored(running, "", cluster), release));
+        found.first().map(|it| format!("{}; {}", it.text, it.remedy)).unwrap_or_default()
+    };
+    for (config, cluster, words) in [
+        (
+            &kraft,
+            "min.insync.replicas=2",
+            "n1 has forgotten log.retention.hours=720, because min.insync.replicas is stored",
+        ),
+        (&kraft, "num.io.threads=2", "may have happened since its start"),
+        (&config(file), "min.insync.replicas=2", "may have happened since its start"),
+        (&kraft, "log.retention.ms=5", "would forget log.retention.hours=720 if the stored value were deleted"),
+    ] {
+        let said = said(config, "3.8.0", file, cluster);
+        assert!(said.contains(words) && said.ends_with("kafka-node roll restart"), "{said}");
+    }
+    assert!(
+        said(&config("log.retention.hours=${env:H}"), "3.8.0", file, "").contains("write the time as log.retention.ms")
+    );
+    assert_eq!(said(&kraft, "3.8.1", file, "min.insync.replicas=2"), "");
+    assert_eq!(
+        said(&kraft, "3.8.0", "log.retention.hours=720;log.retention.ms=2592000000", "min.insync.replicas=2"),
+        ""
+    );
+}
+
+#[test]
+fn a_retention_that_a_start_could_bring_back_is_replaced_and_not_deleted() {
+    let file = "log.retention.hours=720;log.cleanup.policy=compact, delete;num.io.threads=4";
+    for (release, own, cluster, change) in [
+        ("4.4.0", "log.retention.ms=5", "", "--add-config log.retention.ms=2592000000"),
+        ("4.4.0", "log.cleanup.policy=delete", "", "--add-config log.cleanup.policy='[compact,delete]'"),
+        ("4.4.0", "num.io.threads=8", "", "--delete-config num.io.threads"),
+        ("4.4.0", "", "log.retention.ms=5", "--delete-config log.retention.ms"),
+        ("4.0.0", "log.retention.ms=5", "", "--delete-config log.retention.ms"),
+    ] {
+        let stored = StoredSettings { keeps_min_insync: true, ..with_release(stored(file, own, cluster), release) };
+        let it = only(find(&config(file), &stored));
+        assert!(options(&it).ends_with(change), "{it:?}");
+        assert_eq!(it.cautions.contains(&RETURNS_IF_DELETED), change.starts_with("--add"), "{it:?}");
+    }
 }

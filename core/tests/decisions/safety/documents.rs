@@ -64,7 +64,18 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
             let steps = numbered
                 .map(|(at, state)| Step { node: format!("n{at}"), state, release: None, services: Vec::new() })
                 .collect();
-            RollDoc { id, verb, by, because, is_of_apply: None, pause_after_first: None, since, state, steps }
+            RollDoc {
+                id,
+                verb,
+                by,
+                because,
+                is_of_apply: None,
+                examined: None,
+                pause_after_first: None,
+                since,
+                state,
+                steps,
+            }
         },
     )
 }

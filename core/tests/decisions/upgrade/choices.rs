@@ -11,6 +11,7 @@ use kafka_node_core::model::{
     ActionMode, Awaited, BrokerId, Migration, MigrationPhase, NodeFacts, NodeName, Release, StepResult, WorkCommand,
     WorkKind,
 };
+use kafka_node_core::upgrade::settings::stored::{Broker, Stored};
 use kafka_node_core::upgrade::stages::aborted::former_choice;
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
@@ -328,4 +329,42 @@ fn no_note_announces_a_change_for_a_feature_that_is_left_out() {
     known.settings.iter_mut().for_each(|stored| stored.brokers = [(BrokerId(1), Default::default())].into());
     let has_note = |request| plan(&request, &known).expect("a plan").notes.concat().contains("min.insync.replicas");
     assert!(has_note(usual()) && !has_note(skipping(&["eligible.leader.replicas.version"])));
+}
+
+/// Both nodes run `release`, and the broker of n2 has started with its retention only in hours.
+fn with_hours(release: &str) -> Known {
+    let mut known = cluster(CAN_WAIT);
+    known.answers.values_mut().flatten().for_each(|answer| answer.runs.kafka = release.to_owned());
+    let file = [("log.retention.hours".to_owned(), "720".to_owned())].into();
+    let brokers = [(BrokerId(2), Broker { node: "n2".to_owned(), file, ..Broker::default() })].into();
+    Known { settings: Some(Stored { is_before_4: true, brokers, ..Stored::default() }), ..known }
+}
+
+#[test]
+fn a_broker_that_would_forget_its_retention_restarts_before_a_default_is_stored() {
+    let request = Request { pause_after_first: true, examined: Some("2-f".to_owned()), ..usual() };
+    let upgrade = started(&request, &with_hours("3.8.0")).expect("a plan");
+    assert!(
+        upgrade.plan_text().contains(" 1. restart each node with Kafka 3.8.0: 1 restart"),
+        "{}",
+        upgrade.plan_text()
+    );
+    assert!(
+        upgrade.plan_text().contains(" 2. restart each node with Kafka 4.4.0: 2 restarts"),
+        "{}",
+        upgrade.plan_text()
+    );
+    assert!(doc(&upgrade).render().contains("\"v\":3") && upgrade.next_release() == "4.4.0");
+    let carries = |upgrade: &Upgrade| tasks(upgrade).contains(&Task::CarrySettings { keeps_dropped: false });
+    assert!(!carries(&upgrade));
+
+    let roll = first_roll(&upgrade);
+    let steps = Vec::from_iter(roll.steps.iter().map(|it| (it.node.as_str(), it.release.is_some(), it.services.len())));
+    assert_eq!((steps, roll.pause_after_first, roll.examined.as_deref()), (vec![("n2", false, 1)], None, Some("2-f")));
+    let upgrade = upgrade.complete(Some(&after_step(&roll, "n2", &StepResult::Done)), "");
+    assert!(carries(&upgrade) && doc(&upgrade).render().contains("\"v\":2"));
+    let roll = first_roll(&upgrade);
+    assert_eq!((roll.steps.len(), roll.pause_after_first), (2, Some(WorkCommand::Upgrade)));
+
+    assert!(carries(&started(&request, &with_hours("3.8.1")).expect("a plan")));
 }

@@ -80,7 +80,7 @@ fn a_shorter_retention_is_named(bed: &Bed) {
     let file = bed.config().with_file_name("conf.d/retention.toml");
     assert_eq!(run(bed, "apply preview").0, Some(0));
     fs::write(&file, "kafka.properties = { 'log.retention.hours' = 1 }").expect("written");
-    for command in ["apply preview", "apply --yes --reversible"] {
+    for command in ["apply preview", "apply --yes", "roll restart", "roll reload --yes", "upgrade --to 3.9.1 --yes"] {
         is_refused(bed, command, "falls from 7d 0h to 1h 0m: Kafka deletes up to 0 MB of these topics: orders\n");
     }
     fs::remove_file(file).expect("removed");

@@ -192,7 +192,8 @@ mod variants {
         bed.until_printed(1, "apply status", "127.0.0.1");
         create_user(&bed, "app");
         assert!(!anonymous_rights("127.0.193").contains(&"read a user"));
-        run(&bed, "apply abort", true, "way back");
+        run(&bed, "apply abort", false, "could read otherwise: app");
+        run(&bed, "apply abort --allow-irreversible", true, "way back");
         run(&bed, "apply status --watch", false, "the cluster is open again");
         assert_eq!(rendered(), before);
         run(&bed, "verify", true, "");

@@ -59,7 +59,8 @@ impl Decider<'_> {
     }
 
     /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader
-    /// epoch (KAFKA-9087). Such a copy is cancelled, which loses nothing, and a later round starts it again.
+    /// epoch (KAFKA-9087). Such a copy is cancelled, and a later round starts it again. That pauses the partition's
+    /// retention until the restart with which the change ends (`apply::paused_cleaning`).
     pub(super) fn discard_stalled(&mut self, awaited: &[&Transfer]) {
         let observed = self.observed;
         // A cordoned directory accepts no request.

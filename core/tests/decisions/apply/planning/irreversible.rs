@@ -91,3 +91,55 @@ fn what_is_unknown_hides_no_loss() {
 fn a_dynamic_quorum_cannot_be_undone() {
     assert!(said(&three_nodes().with_static_quorum()).contains("can never become static again"));
 }
+
+#[test]
+fn an_earlier_compaction_names_the_compacted_topics() {
+    let said = said(&case("log.cleaner.min.compaction.lag.ms=86400000", "log.cleaner.delete.retention.ms=86400"));
+    assert_eq!(said.lines().filter(|it| it.ends_with("of these topics: users")).count(), 2, "{said}");
+}
+
+#[test]
+fn a_step_of_another_command_loads_a_shorter_retention_only_from_examined_files() {
+    let running = settings("log.retention.hours=720 log.retention.ms=2592000000");
+    let refusal = |new, is_examined: bool| {
+        let files = case("", new).config;
+        let examined = if is_examined { files.fingerprint.clone() } else { case("", "").config.fingerprint };
+        kafka_node_core::apply::irreversible::refusal_of_step(&running, &files, Some(&examined))
+    };
+    assert!(refusal("log.retention.ms=604800", false).is_some_and(|it| it.contains("falls from 30d 0h to 10m")));
+    for (new, is_examined) in
+        [("log.retention.ms=604800", true), ("log.retention.hours=999", false), ("log.retention.hours=${env:H}", false)]
+    {
+        assert_eq!(refusal(new, is_examined), None, "{new}");
+    }
+}
+
+#[test]
+fn an_abort_names_the_broker_whose_cleaning_a_cancelled_copy_has_paused() {
+    use kafka_node_core::apply::paused_cleaning::warning;
+    use kafka_node_core::cluster::documents::roll::RollState;
+    use kafka_node_core::membership::placement::Goal;
+
+    let drains = vec![(BrokerId(2), "/a".to_owned())];
+    let goal = Goal { directories: drains.clone(), ..Goal::default() };
+    let restart = Stage::Restart { jvms: vec![("n2".to_owned(), vec![Role::Kafka])], first: None, drains };
+    let mut change = change(&[Stage::Move { goal }, restart]);
+    assert!(change.interrupted_drains(None).is_empty(), "it runs");
+    change.flow.state = RollState::Aborted { by: "root".to_owned() };
+    let said = |release: &str| {
+        warning(&case("", "").config, &change.interrupted_drains(None), &[(BrokerId(2), release.to_owned())].into())
+    };
+    assert!(said("4.1.1").is_some_and(|it| it.contains("run on n2: ")) && said("4.2.0").is_none());
+    change.flow.done = 2;
+    assert!(change.interrupted_drains(None).is_empty(), "it has restarted");
+}
+
+#[test]
+fn the_first_release_of_kraft_with_several_disks_removes_none() {
+    let case = case("", "").on("n1", |report| {
+        report.removed_directories = vec!["/a".to_owned()];
+        report.kafka = "3.7.0".to_owned();
+    });
+    let refusal = plan(&case.config, &case.request, &case.known).expect_err("a refusal");
+    assert!(refusal.iter().any(|it| it.code == "kafka-too-old"), "{refusal:?}");
+}

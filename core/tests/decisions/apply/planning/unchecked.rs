@@ -17,7 +17,7 @@ fn yes_does_not_approve_a_plan_whose_check_has_timed_out() {
     assert_eq!(Approval::of(&unchecked, true, false), Approval::Refuse);
     assert_eq!(Approval::of(&unchecked, false, false), Approval::Ask);
     assert_eq!(Approval::of(&unchecked, true, true), Approval::Usual);
-    assert_eq!(Approval::of(&[], true, false), Approval::Usual);
+    assert_eq!(Approval::of::<()>(&[], true, false), Approval::Usual);
 }
 
 #[test]
