@@ -22,3 +22,4 @@ mod signatures;
 mod tidy;
 mod units;
 mod wording;
+mod writes;

@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::model::{BrokerId, Fields, Role};
 
 /// Since Kafka 2.3.
-const ALTER_CONFIGS: (i16, i16) = (44, 0);
+const INCREMENTAL_ALTER_CONFIGS: (i16, i16) = (44, 0);
 /// IncrementalAlterConfigs: the resource is a broker, and the operations.
 const BROKER: i8 = 4;
 const SET: i8 = 0;
@@ -50,7 +50,7 @@ pub(super) async fn alter(
     limit: Duration,
 ) -> Result<(), String> {
     let node = config.this_node();
-    let request = |id| request(ALTER_CONFIGS, 1, &change(id, changes));
+    let request = |id| request(INCREMENTAL_ALTER_CONFIGS, 1, &change(id, changes));
     let answer = async {
         let reply = if role == Role::Controller {
             // Only the active controller accepts a change, also for another controller.
