@@ -183,13 +183,14 @@ impl Quorum {
                 Fetched::Batches { bytes, committed } => (bytes, committed),
                 Fetched::Snapshot(id) if id.end_offset > copy.end() => {
                     let content = self.log.snapshot(&id, self.deadline.left()).await.map_err(unreadable)?;
-                    copy = from_snapshot(id.end_offset, content).map_err(invalid)?;
+                    copy = from_snapshot(id.end_offset, content).map_err(unknown_format)?;
                     continue;
                 }
                 Fetched::Snapshot(_) | Fetched::Beyond => return Err(invalid("the metadata log has a gap".to_owned())),
             };
             for (header, batch) in batches(bytes).take_while(|(header, _)| header.end.offset <= committed) {
-                copy.append(header, values(batch).map_err(invalid)?.iter().map(Bytes::as_ref)).map_err(invalid)?;
+                copy.append(header, values(batch).map_err(invalid)?.iter().map(Bytes::as_ref))
+                    .map_err(unknown_format)?;
                 afterlife.iter_mut().for_each(|afterlife| afterlife.note(header, &copy.image));
             }
             if copy.end() >= committed {
@@ -230,6 +231,11 @@ pub(super) async fn resign(config: &Config, empty: i32) {
 fn unreadable(error: KafkaError) -> ClusterView {
     let is_denied = error.is_refusal() || matches!(error.kind, KafkaErrorKind::Version(_));
     ClusterView::Unreadable { error: error.to_string(), is_denied }
+}
+
+/// A later release of Kafka may write records that kafka-node cannot decode.
+fn unknown_format(error: String) -> ClusterView {
+    ClusterView::Unreadable { error, is_denied: true }
 }
 
 fn invalid(error: String) -> ClusterView {

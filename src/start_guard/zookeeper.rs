@@ -46,8 +46,17 @@ pub(super) async fn own_partitions(
         RegistrationOutcome::NoAccess(error) => Err(ClusterView::Unreadable { error, is_denied: true }),
         RegistrationOutcome::Unreadable(error) => Err(ClusterView::Unreadable { error, is_denied: false }),
         RegistrationOutcome::Absent | RegistrationOutcome::Held { .. } => {
-            let partitions = session.ask(limit / 2, |client| read(client, config, unclean_by_default)).await;
-            partitions.map_err(|error| ClusterView::Unreadable { error: error.to_string(), is_denied: false })
+            let read_if_permitted = |client: Client| async move {
+                // A new broker has no registration whose ACL could show that.
+                if let Err(error @ (Error::AuthFailed | Error::NoAuth)) = client.get_data(TOPICS).await {
+                    let error = format!("cannot read {TOPICS}: {error}");
+                    return Ok(Err(ClusterView::Unreadable { error, is_denied: true }));
+                }
+                read(client, config, unclean_by_default).await.map(Ok)
+            };
+            let partitions = session.ask(limit / 2, read_if_permitted).await;
+            partitions
+                .unwrap_or_else(|error| Err(ClusterView::Unreadable { error: error.to_string(), is_denied: false }))
         }
     };
     let _ = tokio::time::timeout(limit / 8, session.close()).await;

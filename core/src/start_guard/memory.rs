@@ -214,7 +214,11 @@ mod tests {
     #[test]
     fn the_time_beside_a_lone_leader_does_not_count_towards_an_unchecked_start() {
         let cluster = ClusterView::Unreadable { error: "late".to_owned(), is_denied: false };
-        let unreadable = |is_leader_deserted| Survey { is_leader_deserted, ..blank_disk(cluster.clone()) };
+        let unreadable = |is_leader_deserted| Survey {
+            is_leader_deserted,
+            disks: Suspicion::Uncreated,
+            ..blank_disk(cluster.clone())
+        };
         let mut memory = Memory::default();
         assert!(!starts(&mut memory, 0, unreadable(false)));
         assert!(starts(&mut memory, 30, unreadable(false)));

@@ -17,8 +17,8 @@ use crate::model::{BrokerId, PartitionId};
 
 use super::copies::{LogEnd, PartitionState};
 
-/// How long a broker waits without proof that it has ever had a record: it may be a new one, or its topic may be. An
-/// election takes less. A broker that is behind after a power cut waits as long for the other replicas.
+/// How long a broker waits for a replica that may never have been created. An election takes less. A broker that is
+/// behind after a power cut waits as long for the other replicas.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What the node's own disks show, without the cluster.
@@ -67,7 +67,8 @@ pub enum ClusterView {
     /// The supervisor would start the broker, because a voter that the configuration lacks may lead. Those that respond
     /// have no leader.
     Leaderless,
-    /// There may be a quorum. `is_denied`: a handshake, a login or a permission fails, so waiting does not help.
+    /// There may be a quorum. `is_denied`: a handshake, a login or a permission fails, or the reply has an unknown format,
+    /// so waiting does not help.
     Unreadable {
         error: String,
         is_denied: bool,
@@ -180,8 +181,14 @@ pub fn decide(facts: &StartFacts) -> Start {
         _ if !is_suspect => return Start::Go(Aftermath::default()),
         ClusterView::NoQuorum | ClusterView::Leaderless => Danger::NoQuorum,
         ClusterView::Unreadable { error, is_denied } => {
-            let is_hopeless = *is_denied || facts.unreadable_for >= PATIENCE;
-            if facts.disks != Suspicion::Proven && is_hopeless {
+            let gives_up = match facts.disks {
+                Suspicion::None | Suspicion::Uncreated => *is_denied || facts.unreadable_for >= PATIENCE,
+                // A new machine cannot tell whether it replaces a broker that is still in sync. Only a node that will
+                // never get an answer starts without one.
+                Suspicion::Blank => *is_denied,
+                Suspicion::Proven => false,
+            };
+            if gives_up {
                 return unchecked(error);
             }
             Danger::Unreadable(error.clone())
@@ -427,14 +434,14 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_metadata_holds_back_only_a_broker_that_has_provably_lost_records() {
+    fn a_blank_broker_waits_for_unreadable_metadata_unless_it_is_denied() {
         let starts = |disks, is_denied, unreadable_for| {
             let cluster = ClusterView::Unreadable { error: "no".to_owned(), is_denied };
             matches!(decide(&StartFacts { unreadable_for, ..facts(disks, cluster) }), Start::Go(_))
         };
         assert!(starts(Suspicion::None, false, Duration::ZERO));
-        assert!(!starts(Suspicion::Blank, false, Duration::ZERO));
-        assert!(starts(Suspicion::Blank, false, PATIENCE) && starts(Suspicion::Blank, true, Duration::ZERO));
+        assert!(!starts(Suspicion::Uncreated, false, Duration::ZERO) && starts(Suspicion::Uncreated, false, PATIENCE));
+        assert!(!starts(Suspicion::Blank, false, PATIENCE * 1000) && starts(Suspicion::Blank, true, Duration::ZERO));
         assert!(!starts(Suspicion::Proven, true, PATIENCE));
     }
 }

@@ -38,7 +38,7 @@ pub enum Excuse {
     UnnoticedRestore,
     /// The topic allows Kafka to elect a replica that is behind. So is one that was emptied and is still catching up.
     UncleanElection,
-    /// kafka-node could not read the metadata, and the disks did not prove a loss. The broker might have been new.
+    /// kafka-node was denied the metadata, and the disks did not prove a loss. The broker might have been new.
     Unchecked,
 }
 

@@ -149,9 +149,13 @@ impl World {
 
     /// Notes what excuses this broker if it leads without its records.
     fn note_release(&mut self, node: usize, survey: &Survey) {
-        let is_blind = matches!(self.sight(node), Some(Sight::Unreadable | Sight::Denied));
+        let is_excused = match self.sight(node) {
+            Some(Sight::Denied) => survey.disks < Suspicion::Proven,
+            Some(Sight::Unreadable) => survey.disks < Suspicion::Blank,
+            Some(Sight::LoneLeader | Sight::UnreadableLoneLeader) | None => false,
+        };
         let losses = &mut self.hosts[node].losses;
-        if is_blind && survey.disks != Suspicion::Proven {
+        if is_excused {
             losses.values_mut().for_each(|loss| *loss = Loss::Unchecked);
         }
         let ClusterView::Read(lost) = &survey.cluster else { return };

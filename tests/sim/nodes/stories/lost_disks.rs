@@ -238,6 +238,24 @@ fn a_new_machine_reaches_only_a_lone_leader() {
     }
 }
 
+/// The machine has the last replica in sync, and nothing on it shows that.
+#[test]
+fn a_new_machine_gets_no_answer_for_minutes() {
+    let steps = [
+        Down(4, Clean, 30 * SEC),
+        Pass(10 * SEC),
+        Sees(3, Sight::Unreadable, 3 * MIN),
+        Down(3, Clean, SEC),
+        Damage(3, Empty(Disks::Machine)),
+        Pass(4 * MIN),
+    ];
+    for kind in [Kind::ALL[0], Kind::separate(Release::Kraft3)] {
+        let mut schedule = story(kind, 5, &steps);
+        (schedule.cluster.voters, schedule.cluster.partitions) = (3, vec![topic(&[4, 3])]);
+        assert!(expect_ending(&schedule, Ending::Healthy).iter().all(|world| world.counts.elections == 1));
+    }
+}
+
 /// The topic allows unclean elections, so the broker is safe only while the leader runs.
 #[test]
 fn the_leader_stops_between_a_permit_and_the_start() {
