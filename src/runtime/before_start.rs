@@ -141,12 +141,17 @@ impl Preflight {
             }
             Verdict::AfterQuorum => PreflightOutcome::AfterQuorum,
             Verdict::Wait(finding) => checks::outcome(&[finding]),
-            Verdict::OnlyVote(finding) => PreflightOutcome::OnlyVote(finding.wait().into_iter().cloned().collect()),
+            Verdict::OnlyVote(finding) => {
+                // The probes of the controller's disk overwrite the broker's last sign of life too.
+                last_run::note_start(&config.paths.state_dir, &site.directories.usable);
+                PreflightOutcome::OnlyVote(finding.wait().into_iter().cloned().collect())
+            }
         }
     }
 
     /// Checks whether the broker may join the controller that runs.
     fn of_held_broker(&self, plan: &Plan, site: &Site, failed: &[PathBuf], guards: &mut Guards) -> PreflightOutcome {
+        let site = &site.with_standing(standing::read(&plan.config, &site.directories.usable));
         match guards.broker.judge(&plan.config, site, true, inquire_in_child) {
             Verdict::Go(permit) => {
                 if let Some(finding) = guards.rescue.judge(&plan.config, failed, self.only_votes, brake_in_child) {

@@ -11,6 +11,8 @@ use super::copies::named;
 use super::memory::Hold;
 use super::start::{Danger, Endangered, PATIENCE, Relief};
 
+const BEHIND: &str = "the broker lacks records from before the power cut, and as their leader it would erase them on the other replicas too";
+
 /// The file with which an operator lets the broker start all the same.
 pub(super) fn override_file(config: &Config) -> std::path::PathBuf {
     config.paths.runtime_dir.join(Guard::ReplicasLost.ignore_file().unwrap_or_default())
@@ -41,11 +43,19 @@ pub(super) fn of(config: &Config, hold: &Hold, metadata: Option<&Path>) -> Findi
         Danger::WouldLead(endangered) => would_lead(config, endangered, &hold.running, &anyway),
         Danger::Behind(fresher) => replicas_lost(
             Weight::Wait,
-            "the broker's last records were not synced before the power cut, and as their leader it would erase them on the other replicas too",
+            BEHIND,
             &format!(
                 "it starts when {} has taken over, or after {} s; to start at once: {anyway}",
                 node_names(config, fresher).replace(", ", " or "),
                 PATIENCE.as_secs()
+            ),
+        ),
+        Danger::BehindByOwnCopy(fresher) => replicas_lost(
+            Weight::Wait,
+            BEHIND,
+            &format!(
+                "it starts when the quorum answers and {} has taken over, so start the other nodes; to start at once: {anyway}",
+                node_names(config, fresher).replace(", ", " or ")
             ),
         ),
     }

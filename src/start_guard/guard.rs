@@ -60,11 +60,11 @@ impl StartGuard {
     }
 
     fn known(&mut self, config: &Config) -> Known {
-        *self.known.get_or_insert_with(|| stored(config))
+        self.known.get_or_insert_with(|| stored(config)).clone()
     }
 
     fn learn(&mut self, config: &Config, known: Known) {
-        if self.known.replace(known) != Some(known) {
+        if self.known.replace(known.clone()).as_ref() != Some(&known) {
             let text = serde_json::to_vec(&known).unwrap_or_default();
             // Without the file, a later supervisor still has what the disks show.
             let _ = write_whole(&file(config), &text, 0o640, Durability::PowerCut);
@@ -79,7 +79,7 @@ impl StartGuard {
             return verdict.map(explain);
         }
         let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire);
-        self.learn(config, survey.known);
+        self.learn(config, survey.known.clone());
         let holdings = survey.holdings.clone();
         let now = self.now();
         let verdict = self.memory.judge(candidate(config), survey, begun, now).map(explain);
@@ -191,7 +191,8 @@ fn survey(config: &Config, site: &Site, purpose: Purpose, known: Known, inquire:
         Purpose::Start { asks_cluster } => (asks_cluster, false),
         Purpose::Forecast => (true, true),
     };
-    let error = match inquire(config, Inquiry::Start { site: site.clone(), asks_cluster, known, is_forecast }) {
+    let inquiry = Inquiry::Start { site: site.clone(), asks_cluster, known: known.clone(), is_forecast };
+    let error = match inquire(config, inquiry) {
         Ok(Report::Start(survey)) => return survey,
         Ok(Report::Witnesses(_) | Report::Resigned) => "the reply does not fit the request".to_owned(),
         Err(error) => error,

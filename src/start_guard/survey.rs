@@ -23,8 +23,8 @@ use crate::plan::{Plan, metadata_dir};
 use super::copies::{BatchHeader, Holdings, LogEnd, PartitionState};
 use super::disks::{Inventory, LogDirectories};
 use super::evidence::{
-    self, Assigned, Comparison, Condition, Known, LastEpochs, OwnDisks, PEER_LIMIT, ROUTINE_LIMIT, STEP_LIMIT, Sources,
-    Survey, THOROUGH_LIMIT,
+    self, Assigned, Comparison, Condition, Known, LastEpochs, OwnDisks, PEER_LIMIT, ROUTINE_LIMIT, Returned,
+    STEP_LIMIT, Sources, Survey, THOROUGH_LIMIT,
 };
 use super::image::UNCLEAN_ELECTION;
 use super::marks::Standing;
@@ -78,6 +78,8 @@ pub struct Site {
     leaders_resign: bool,
     /// See [`Holdings::behind_since`].
     behind_since: Option<u64>,
+    /// See [`Standing::is_cut`].
+    is_cut: bool,
 }
 
 impl Site {
@@ -100,11 +102,12 @@ impl Site {
             metadata: metadata.map(|path| path.join(METADATA_LOG)),
             leaders_resign: release >= Some((3, 7)) || config.nodes_with(Role::Controller).count() == 1,
             behind_since: None,
+            is_cut: false,
         }
     }
 
     pub(crate) fn with_standing(&self, standing: Standing) -> Site {
-        Site { behind_since: standing.behind_since(), ..self.clone() }
+        Site { behind_since: standing.behind_since(), is_cut: standing.is_cut(), ..self.clone() }
     }
 }
 
@@ -179,13 +182,13 @@ async fn survey(
     is_forecast: bool,
 ) -> Survey {
     let broker = config.this_node().broker;
-    let expected = node.copy.as_ref().map(|copy| copy.image.partitions_of(broker, false));
     let own = OwnDisks {
         broker,
         is_combined: config.this_node().is_combined(),
         suspicion: node.inventory.suspicion,
         has_dropped_directory: site.directories.is_any_dropped(),
-        expected: expected.map(|all| all.into_iter().map(|state| state.id).collect()),
+        expected: node.copy.as_ref().map(|copy| copy.image.partitions_of(broker, elects_unclean_by_default(config))),
+        is_cut: site.is_cut,
         holdings: node.holdings.clone(),
     };
     let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, is_forecast };
@@ -277,12 +280,16 @@ impl Sources for NodeSources<'_> {
         ask_other_replicas(self.config, lost).await;
     }
 
-    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
-        let mark = |(broker, peer)| match peer {
-            Peer::Waiting(holdings) => Some((broker, holdings.behind_since?)),
-            Peer::Running(_) | Peer::Closed(_) | Peer::Silent(_) => None,
-        };
-        peers::ask(self.config, brokers, PEER_LIMIT).await.into_iter().filter_map(mark).collect()
+    async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned {
+        let mut returned = Returned::default();
+        for (broker, peer) in peers::ask(self.config, brokers, PEER_LIMIT).await {
+            if let Peer::Waiting(Holdings { behind_since: Some(mark), .. }) = peer {
+                returned.marks.insert(broker, mark);
+            } else if peer.surely_runs(self.config) {
+                returned.running.insert(broker);
+            }
+        }
+        returned
     }
 
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{BrokerId, DirectoryId, Moment, PartitionId};
 
 use super::copies::{Holdings, LogEnd, PartitionState, Tail};
-use super::marks;
+use super::marks::{self, Ranks};
 use super::start::{ClusterView, LostReplica, Suspicion};
 
 /// The time for the KRaft metadata if the disks look whole. After it the broker starts unchecked.
@@ -29,7 +29,7 @@ pub const PEER_LIMIT: Duration = Duration::from_secs(1);
 const LEADERS_LIMIT: Duration = Duration::from_secs(10);
 
 /// What earlier runs and surveys have found, and the disks no longer show.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Known {
     /// Kafka has exited because the quorum was behind the broker's copy of the metadata.
@@ -42,6 +42,8 @@ pub struct Known {
     has_dropped_directory: bool,
     /// The metadata has shown that the blank directory is not new.
     has_lost_replicas: bool,
+    /// From the first metadata that a survey has seen after a power cut. A JVM that only votes extends the broker's copy.
+    ranks: Option<Ranks>,
 }
 
 impl Known {
@@ -55,7 +57,7 @@ impl Known {
         Known { has_raised_alarm: false, has_seen_older: false, ..self }
     }
 
-    pub(super) fn was_ahead(self) -> bool {
+    pub(super) fn was_ahead(&self) -> bool {
         self.has_raised_alarm || self.has_seen_older
     }
 }
@@ -118,7 +120,9 @@ pub struct OwnDisks {
     /// The broker's last run had a log directory that the next one lacks.
     pub has_dropped_directory: bool,
     /// The replicas that the broker's copy of the KRaft metadata assigns to it. `None` without a copy.
-    pub expected: Option<Vec<PartitionId>>,
+    pub expected: Option<Vec<PartitionState>>,
+    /// See [`marks::Standing::is_cut`].
+    pub is_cut: bool,
     pub holdings: Holdings,
 }
 
@@ -153,6 +157,14 @@ pub struct Comparison {
     pub unanswered: usize,
 }
 
+/// What other nodes show after a power cut.
+#[derive(Debug, Default)]
+pub struct Returned {
+    /// The [`Holdings::behind_since`] of the brokers that wait, and have one.
+    pub marks: BTreeMap<BrokerId, u64>,
+    pub running: BTreeSet<BrokerId>,
+}
+
 /// The disks and the cluster, or their models. Each error is what the start must assume instead.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Sources {
@@ -181,15 +193,15 @@ pub trait Sources {
     async fn ask_other_broker(&mut self) -> Option<Vec<PartitionState>>;
     /// Fills in which other replicas run, and where they end.
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]);
-    /// The [`Holdings::behind_since`] of those `brokers` that wait, and have one.
-    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64>;
+    async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned;
     /// Asks all at the same time, and waits about `limit` for them.
     async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison;
 }
 
 pub async fn survey(sources: &mut impl Sources, own: OwnDisks, known: Known, asks_cluster: bool) -> Survey {
     let found = Survey { holdings: own.holdings.clone(), ..Survey::of_disks(own.suspicion, known) };
-    let mut surveyor = Surveyor { sources, broker: own.broker, found };
+    let mut surveyor =
+        Surveyor { sources, broker: own.broker, is_combined: own.is_combined, is_cut: own.is_cut, found };
     surveyor.judge_disks(&own);
     if asks_cluster {
         surveyor.found.cluster = surveyor.compare_with_cluster().await.map_or_else(|view| view, ClusterView::Read);
@@ -200,6 +212,8 @@ pub async fn survey(sources: &mut impl Sources, own: OwnDisks, known: Known, ask
 struct Surveyor<'a, S> {
     sources: &'a mut S,
     broker: BrokerId,
+    is_combined: bool,
+    is_cut: bool,
     found: Survey,
 }
 
@@ -207,7 +221,7 @@ impl<S: Sources> Surveyor<'_, S> {
     fn judge_disks(&mut self, own: &OwnDisks) {
         // The operator ends an alarm by moving the copy away.
         if own.expected.is_none() {
-            self.found.known = self.found.known.without_older_quorum();
+            self.found.known = self.found.known.clone().without_older_quorum();
         }
         if self.found.known.has_outlived_copy {
             self.note_outlived_copy();
@@ -227,12 +241,21 @@ impl<S: Sources> Surveyor<'_, S> {
             // A broker that has never registered leaves its checkpoint files too.
             self.found.suspect(Suspicion::Blank);
         }
+        if let Some(expected) = own.expected.as_ref().filter(|_| self.is_cut) {
+            self.found.fresher = self.ranks(expected).preferred(own.holdings.behind_since.is_some());
+        }
+    }
+
+    fn ranks(&mut self, partitions: &[PartitionState]) -> Ranks {
+        self.found.known.ranks.get_or_insert_with(|| Ranks::of(self.broker, partitions)).clone()
     }
 
     /// A directory that was not read in time may be empty. A quorum then tells which of them matter.
-    fn may_lack_any(&self, expected: &[PartitionId]) -> bool {
+    fn may_lack_any(&self, expected: &[PartitionState]) -> bool {
         let deadline = self.sources.now() + REPLICAS_LIMIT;
-        expected.iter().any(|it| self.sources.now() >= deadline || self.sources.condition(it, true) == Condition::Gone)
+        expected
+            .iter()
+            .any(|it| self.sources.now() >= deadline || self.sources.condition(&it.id, true) == Condition::Gone)
     }
 
     fn note_outlived_copy(&mut self) {
@@ -336,10 +359,28 @@ impl<S: Sources> Surveyor<'_, S> {
     }
 
     async fn compare_marks(&mut self, partitions: &[PartitionState]) {
-        let Some(own) = self.found.holdings.behind_since else { return };
-        let rivals = marks::rivals(self.broker, partitions);
-        let told = self.sources.ask_marks(&rivals).await;
-        self.found.fresher = marks::fresher(own, partitions.len(), rivals, &told);
+        if !self.is_cut {
+            return;
+        }
+        let ranks = self.ranks(partitions);
+        let own = self.found.holdings.behind_since;
+        let mut preferred = ranks.preferred(own.is_some());
+        // A combined JVM would need a restart for this wait, and gains nothing: with KRaft, Kafka has chosen the leaders
+        // of clean elections before it lets the broker register.
+        let mut rivals = BTreeSet::new();
+        if own.is_some() && !self.is_combined {
+            rivals.extend(marks::rivals(self.broker, partitions).into_iter().filter(|other| !ranks.lags(*other)));
+        }
+        let candidates = &preferred | &rivals;
+        if candidates.is_empty() {
+            return self.found.fresher.clear();
+        }
+        let leaders = partitions.iter().filter(|it| it.elects_unclean).filter_map(|it| it.leader);
+        let asked = leaders.filter(|leader| *leader != self.broker).chain(candidates.iter().copied()).collect();
+        let Returned { marks: told, running } = self.sources.ask_returned(&asked).await;
+        let later = own.map(|own| marks::fresher(own, partitions.len(), candidates, &told)).unwrap_or_default();
+        preferred.retain(|other| ranks.is_ahead(*other) || later.contains(other));
+        self.found.fresher = &(&rivals & &later) | &marks::passed_over(partitions, &preferred, &running);
     }
 
     async fn find_tails(&mut self, assigned: &Assigned) {
@@ -404,7 +445,10 @@ mod tests {
                 is_combined: true,
                 suspicion,
                 has_dropped_directory: false,
-                expected: Some(self.partitions().collect()),
+                expected: Some(
+                    self.partitions().map(|id| PartitionState { id, ..PartitionState::default() }).collect(),
+                ),
+                is_cut: false,
                 holdings: Holdings::default(),
             };
             match pin!(survey(self, own, Known::default(), asks_cluster)).poll(&mut Context::from_waker(Waker::noop()))
@@ -473,8 +517,8 @@ mod tests {
 
         async fn ask_other_replicas(&mut self, _: &mut [&mut LostReplica]) {}
 
-        async fn ask_marks(&mut self, _: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
-            BTreeMap::new()
+        async fn ask_returned(&mut self, _: &BTreeSet<BrokerId>) -> Returned {
+            Returned::default()
         }
 
         async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {

@@ -2,12 +2,16 @@
 //!
 //! With ZooKeeper the first broker that registers leads, so one that is behind waits (`start`). With KRaft the broker
 //! that is fenced last leads, so one that is current keeps its old session open for longer (`supervisor::fencing`).
+//! With unclean elections the first broker that is up leads in both, so there a broker also waits if it had left the ISR.
 //!
 //! # Invariant
-//! A broker waits only for a replica that has told a later mark, or none. So brokers never wait in a circle.
+//! A broker waits only for a replica that has told a later mark, or none, or that was in sync while its own was not. It
+//! never waits for one that lags behind it in any partition with unclean elections. So no two brokers wait for each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
 
 use crate::config::WriteBack;
 use crate::model::BrokerId;
@@ -66,6 +70,11 @@ impl Standing {
         }
     }
 
+    /// Whether the broker's last run has ended in a power cut, beside a write-back.
+    pub fn is_cut(self) -> bool {
+        matches!(self, Standing::Current | Standing::BehindSince(_))
+    }
+
     pub fn behind_since(self) -> Option<u64> {
         match self {
             Standing::BehindSince(time) => Some(time),
@@ -81,6 +90,75 @@ impl Standing {
             Standing::Unknown | Standing::BehindSince(_) => None,
         }
     }
+}
+
+/// How the other replicas compared with this broker's when the power failed, in the partitions with unclean elections.
+/// A broker can be in several sets. Later metadata does not show this: a broker leaves the ISR when it is fenced.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Ranks {
+    /// They were in sync where this broker was not.
+    ahead: BTreeSet<BrokerId>,
+    /// They were in sync together with it.
+    level: BTreeSet<BrokerId>,
+    /// They were not in sync where it was. They lack more than a late write-back loses, so they must not lead first.
+    lagging: BTreeSet<BrokerId>,
+}
+
+impl Ranks {
+    pub(super) fn of(broker: BrokerId, partitions: &[PartitionState]) -> Ranks {
+        let mut ranks = Ranks::default();
+        for state in partitions.iter().filter(|state| state.elects_unclean) {
+            for other in state.replicas.iter().copied().filter(|other| *other != broker) {
+                let set = match (state.in_sync.contains(&broker), state.in_sync.contains(&other)) {
+                    (true, true) => &mut ranks.level,
+                    (true, false) => &mut ranks.lagging,
+                    (false, true) if state.leader.is_some() => &mut ranks.ahead,
+                    // A controller has seen the brokers go, and left any one of them in sync. Only the marks can tell.
+                    (false, true) => &mut ranks.level,
+                    (false, false) => continue,
+                };
+                set.insert(other);
+            }
+        }
+        ranks
+    }
+
+    /// The brokers that should lead first if the metadata cannot be read. `is_behind`: by its mark.
+    pub(super) fn preferred(&self, is_behind: bool) -> BTreeSet<BrokerId> {
+        let level = self.level.iter().filter(|_| is_behind);
+        self.ahead.iter().chain(level).copied().filter(|other| !self.lags(*other)).collect()
+    }
+
+    pub(super) fn is_ahead(&self, other: BrokerId) -> bool {
+        self.ahead.contains(&other)
+    }
+
+    pub(super) fn lags(&self, other: BrokerId) -> bool {
+        self.lagging.contains(&other)
+    }
+}
+
+/// Those of `preferred` that an unclean election could pass over. The metadata may name a leader whose session is from
+/// before the cut. When that ends, Kafka elects by the order of the replicas, so only a leader that is `running` counts.
+pub(super) fn passed_over(
+    partitions: &[PartitionState],
+    preferred: &BTreeSet<BrokerId>,
+    running: &BTreeSet<BrokerId>,
+) -> BTreeSet<BrokerId> {
+    let mut found = BTreeSet::new();
+    for state in partitions.iter().filter(|state| state.elects_unclean) {
+        let candidates = state.replicas.iter().filter(|other| preferred.contains(other));
+        let is_settled = match state.leader {
+            Some(leader) => running.contains(&leader),
+            // Kafka has just elected that broker, or the setting has no effect, as in the early releases of KRaft.
+            None => candidates.clone().any(|other| running.contains(other)),
+        };
+        if !is_settled {
+            found.extend(candidates);
+        }
+    }
+    found
 }
 
 /// The brokers that Kafka could still elect in the place of `broker`. Where it is the last replica in sync there are
@@ -126,6 +204,35 @@ mod tests {
         assert_eq!(Standing::of(&[fresh, unmarked], EACH_SECOND), Standing::Unknown);
         assert_eq!(Standing::of(&[Mark { is_cut: false, ..old }], EACH_SECOND), Standing::Unknown);
         assert_eq!(Standing::of(&[old], WriteBack::Off), Standing::Unknown);
+    }
+
+    fn unclean(replicas: &[i32], in_sync: &[i32]) -> PartitionState {
+        let ids = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
+        let (replicas, in_sync) = (ids(replicas), ids(in_sync));
+        let leader = in_sync.first().copied();
+        PartitionState { replicas, leader, in_sync, elects_unclean: true, ..PartitionState::default() }
+    }
+
+    #[test]
+    fn a_broker_prefers_none_that_lags_behind_it_in_another_partition() {
+        let preferred = |partitions: &[PartitionState], is_behind| {
+            Vec::from_iter(Ranks::of(BrokerId(1), partitions).preferred(is_behind).iter().map(|it| it.0))
+        };
+        let whole = unclean(&[1, 2, 3], &[1, 2, 3]);
+        assert_eq!(preferred(&[whole.clone(), unclean(&[1, 3], &[1])], true), [2]);
+        assert_eq!(preferred(&[whole.clone(), unclean(&[1, 3], &[3])], false), [3]);
+        assert!(preferred(&[PartitionState { leader: None, ..unclean(&[1, 3], &[3]) }], false).is_empty());
+        assert!(preferred(&[PartitionState { elects_unclean: false, ..whole }], true).is_empty());
+    }
+
+    #[test]
+    fn only_a_leader_that_runs_settles_an_unclean_election() {
+        let awaited = |in_sync: &[i32], running: &[i32]| {
+            let running = running.iter().copied().map(BrokerId).collect();
+            passed_over(&[unclean(&[1, 2, 3, 4], in_sync)], &[BrokerId(2)].into(), &running).len()
+        };
+        assert_eq!([awaited(&[3], &[]), awaited(&[3], &[2, 4]), awaited(&[3], &[3])], [1, 1, 0]);
+        assert_eq!([awaited(&[], &[4]), awaited(&[], &[2])], [1, 0]);
     }
 
     #[test]

@@ -55,6 +55,7 @@ pub struct Candidate {
 #[derive(Debug)]
 pub struct Memory {
     decide: fn(&StartFacts) -> Start,
+    first_check: Option<Moment>,
     unreadable_since: Option<Moment>,
     /// Since when the broker could lead without records.
     held_since: Option<Moment>,
@@ -73,7 +74,7 @@ impl Default for Memory {
 impl Memory {
     /// The simulation passes flawed decisions, to show that its invariants can fail.
     pub fn deciding_by(decide: fn(&StartFacts) -> Start) -> Memory {
-        Memory { decide, unreadable_since: None, held_since: None, last: None, clearance: None }
+        Memory { decide, first_check: None, unreadable_since: None, held_since: None, last: None, clearance: None }
     }
 
     /// The last verdict, unless a new survey is due.
@@ -86,6 +87,7 @@ impl Memory {
         // A leader without a majority is as good as none, and for a quorum a suspect broker waits without a limit.
         let is_unreadable = matches!(survey.cluster, ClusterView::Unreadable { .. }) && !survey.is_leader_deserted;
         self.unreadable_since = if is_unreadable { self.unreadable_since.or(Some(begun)) } else { None };
+        self.first_check.get_or_insert(begun);
         self.last = None;
         let verdict = self.verdict(candidate, survey, now);
         let Some(hold) = verdict.reason() else { return verdict };
@@ -97,7 +99,7 @@ impl Memory {
                 self.clearance = None;
             }
             Danger::OlderMetadata => self.clearance = None,
-            Danger::NoQuorum | Danger::Unreadable(_) => {
+            Danger::NoQuorum | Danger::Unreadable(_) | Danger::BehindByOwnCopy(_) => {
                 if let Some((_, permit)) = self.clearance.as_ref().filter(|(until, _)| now < *until) {
                     return Verdict::Go(permit.clone());
                 }
@@ -128,6 +130,7 @@ impl Memory {
             is_leader_deserted: survey.is_leader_deserted,
             unreadable_for: elapsed(self.unreadable_since),
             held_for: elapsed(self.held_since),
+            waited_for: elapsed(self.first_check),
             was_ahead: survey.known.was_ahead(),
             fresher: survey.fresher,
             is_overridden: candidate.is_overridden,

@@ -21,6 +21,10 @@ use super::copies::{LogEnd, PartitionState};
 /// behind after a power cut waits as long for the other replicas.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
+/// How long a combined JVM whose broker is behind only votes, without a quorum. The other machines may boot much later.
+/// The limit is for a quorum that only kafka-node does not see.
+const QUORUM_PATIENCE: Duration = Duration::from_secs(3600);
+
 /// What the node's own disks show, without the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Suspicion {
@@ -103,6 +107,8 @@ pub struct StartFacts {
     pub unreadable_for: Duration,
     /// How long the broker has been held back because it could lead without records.
     pub held_for: Duration,
+    /// The time since the first check for this start.
+    pub waited_for: Duration,
     /// The quorum was behind this broker's copy of the metadata, according to an earlier check or to Kafka's alarm.
     pub was_ahead: bool,
     /// The broker is behind after a power cut. These brokers may have more, and Kafka could still elect them instead.
@@ -146,6 +152,8 @@ pub enum Danger {
     WouldLead(Vec<Endangered>),
     /// Contains [`StartFacts::fresher`]. Never empty.
     Behind(BTreeSet<BrokerId>),
+    /// The same by the broker's own copy of the metadata, while there is no other.
+    BehindByOwnCopy(BTreeSet<BrokerId>),
 }
 
 /// A partition that the broker could lead without records that another replica may have.
@@ -168,16 +176,19 @@ pub enum Relief {
 
 pub fn decide(facts: &StartFacts) -> Start {
     let is_suspect = facts.disks != Suspicion::None && !facts.is_only_broker;
+    // An old mark does not prove that another replica has more, so each wait for that has a limit.
+    let is_behind = !facts.fresher.is_empty() && !facts.is_overridden;
     let danger = match &facts.cluster {
         // Its controller would truncate the copy too, so not even that may run.
         ClusterView::Older => return Start::Wait(Danger::OlderMetadata),
         ClusterView::NoQuorum if !facts.is_combined => return Start::AfterQuorum,
         ClusterView::Read(lost) => match with_lost_replicas(facts, lost) {
             Start::Go(_) if is_suspect && facts.is_leader_deserted && !facts.is_overridden => Danger::NoQuorum,
-            Start::Go(_) if lets_others_lead(facts) => Danger::Behind(facts.fresher.clone()),
+            Start::Go(_) if is_behind && facts.held_for < PATIENCE => Danger::Behind(facts.fresher.clone()),
             start => return start,
         },
         _ if facts.was_ahead => return Start::Wait(Danger::OlderMetadata),
+        _ if !is_suspect && is_behind && may_be_read_soon(facts) => Danger::BehindByOwnCopy(facts.fresher.clone()),
         _ if !is_suspect => return Start::Go(Aftermath::default()),
         ClusterView::NoQuorum | ClusterView::Leaderless => Danger::NoQuorum,
         ClusterView::Unreadable { error, is_denied } => {
@@ -200,10 +211,14 @@ pub fn decide(facts: &StartFacts) -> Start {
     hold(facts, danger)
 }
 
-/// An old mark does not prove that another replica has more, so this wait has a limit. A combined JVM would need a
-/// restart for it, and gains nothing: with KRaft, Kafka has chosen the leaders before it lets the broker register.
-fn lets_others_lead(facts: &StartFacts) -> bool {
-    !facts.fresher.is_empty() && facts.held_for < PATIENCE && !facts.is_combined && !facts.is_overridden
+/// Once a JVM runs with its broker, nothing can delay the registration. Without a quorum, the wait costs clients nothing.
+fn may_be_read_soon(facts: &StartFacts) -> bool {
+    match facts.cluster {
+        ClusterView::NoQuorum => facts.waited_for < QUORUM_PATIENCE,
+        ClusterView::Leaderless => facts.waited_for < PATIENCE,
+        ClusterView::Unreadable { is_denied, .. } => !is_denied && facts.unreadable_for < PATIENCE,
+        ClusterView::Older | ClusterView::Read(_) => false,
+    }
 }
 
 fn unchecked(why: &str) -> Start {
@@ -306,6 +321,7 @@ mod tests {
             is_leader_deserted: false,
             unreadable_for: Duration::ZERO,
             held_for: Duration::ZERO,
+            waited_for: Duration::ZERO,
             was_ahead: false,
             fresher: BTreeSet::new(),
             is_overridden: false,
@@ -421,7 +437,14 @@ mod tests {
         let go = Start::Go(Aftermath::default());
         assert_eq!(decide(&StartFacts { held_for: PATIENCE, ..behind() }), go);
         assert_eq!(decide(&StartFacts { is_overridden: true, ..behind() }), go);
-        assert_eq!(decide(&StartFacts { is_combined: true, ..behind() }), go);
+        let early = || StartFacts { is_combined: true, cluster: ClusterView::NoQuorum, ..behind() };
+        let votes = Start::OnlyVote(Danger::BehindByOwnCopy(fresher.clone()));
+        assert_eq!(decide(&StartFacts { waited_for: PATIENCE * 10, ..early() }), votes);
+        assert_eq!(decide(&StartFacts { waited_for: QUORUM_PATIENCE, ..early() }), go);
+        let unreadable = |is_denied| ClusterView::Unreadable { error: "no".to_owned(), is_denied };
+        assert_eq!(decide(&StartFacts { cluster: unreadable(false), ..early() }), votes);
+        assert_eq!(decide(&StartFacts { cluster: unreadable(false), unreadable_for: PATIENCE, ..early() }), go);
+        assert_eq!(decide(&StartFacts { cluster: unreadable(true), ..early() }), go);
     }
 
     #[test]

@@ -147,7 +147,7 @@ mod variants {
         let net = "127.0.180";
         the_replica_that_is_behind_does_not_lead(Bed::new(net, 3, JAVA_11, ""), net, |bed| {
             ALL.into_iter().for_each(|n| bed.start(n));
-            bed.until(1, "waiting", START, |_| bed.log_text(1).contains("not synced before the power cut"));
+            bed.until(1, "waiting", START, |_| bed.log_text(1).contains("from before the power cut"));
         });
     }
 

@@ -300,7 +300,7 @@ impl World {
             if broker.is_informed && self.broker_copy(node).is_some_and(|copy| !log.contains(&copy.last)) {
                 self.log(node, || "exits, because the quorum is behind it".into());
                 let state = &mut self.hosts[node].machine.state;
-                state.known = state.known.with_alarm();
+                state.known = state.known.clone().with_alarm();
                 self.end_broker(node, ExitStatus::Signal(9));
                 return Ok(());
             }

@@ -140,7 +140,7 @@ impl World {
         seed.append(image, seed.last.end.epoch + 1, self.now);
         let machine = &mut self.hosts[node].machine;
         machine.member.metadata = Some(seed);
-        machine.state.known = machine.state.known.without_older_quorum();
+        machine.state.known = machine.state.known.clone().without_older_quorum();
         self.after(MS, node, Task::Start);
         self.counts.reached.insert("began a new quorum");
         Ok(())

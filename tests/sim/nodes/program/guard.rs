@@ -85,7 +85,7 @@ impl World {
             let is_alone = self.only_victim == Some(node) && !self.quorum.is_older;
             let is_healthy = is_alone && is_read && is_gone && self.has_settled();
             let has_lost = match danger {
-                Danger::Behind(_) => self.hosts[node].boots > 0,
+                Danger::Behind(_) | Danger::BehindByOwnCopy(_) => self.hosts[node].boots > 0,
                 _ => self.may_be_held(node, is_read),
             };
             hold!(no_broker_is_held_unless_a_disk_has_lost_data(node, has_lost, danger));
@@ -115,11 +115,12 @@ impl World {
         let verdict = self.memory(node).judge(candidate, survey.clone(), now, now);
         let newer = self.committed(node).filter(|_| survey.cluster == ClusterView::Older);
         let it = &mut self.hosts[node];
-        it.machine.state.known = survey.known;
+        it.machine.state.known = survey.known.clone();
         it.was_misled |= newer.is_some() && survey.is_leader_deserted;
         (it.guard.holdings, it.guard.danger, it.guard.newer) = (survey.holdings.clone(), None, newer);
         if matches!(survey.cluster, ClusterView::Read(_) | ClusterView::Older) {
-            let is_proof = |hold: &Hold| !matches!(hold.danger, Danger::NoQuorum | Danger::Behind(_));
+            let is_proof =
+                |hold: &Hold| !matches!(hold.danger, Danger::NoQuorum | Danger::Behind(_) | Danger::BehindByOwnCopy(_));
             it.guard.is_endangered = survey.disks >= Suspicion::Blank && verdict.reason().is_some_and(is_proof);
         } else if matches!(verdict, Verdict::Go(_)) && !candidate.is_overridden {
             hold!(only_the_metadata_ends_a_proven_danger(node, it.guard.is_endangered, &survey.cluster));

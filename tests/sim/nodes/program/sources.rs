@@ -1,13 +1,13 @@
 //! What the real survey before a start reads from the models of the disks, the quorum and the other nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use kafka_node_core::model::{BrokerId, DirectoryId, Moment, PartitionId};
 use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
 use kafka_node_core::start_guard::evidence::{
-    Assigned, Comparison, Condition, LastEpochs, OwnDisks, Sources, Survey, survey,
+    Assigned, Comparison, Condition, LastEpochs, OwnDisks, Returned, Sources, Survey, survey,
 };
 use kafka_node_core::start_guard::marks::{Mark, Standing};
 use kafka_node_core::start_guard::metadata_copy::has_outlived_copy;
@@ -28,7 +28,7 @@ impl World {
     pub fn survey(&mut self, node: usize) -> Survey {
         let it = &self.hosts[node];
         let asks_cluster = !it.process.as_ref().is_some_and(|it| it.node.supervisor().awaits_quorum());
-        let known = it.machine.state.known;
+        let known = it.machine.state.known.clone();
         let mut sources = Models { world: self, node, is_marked_older: false };
         let own = sources.own_disks();
         let survey = complete(survey(&mut sources, own, known, asks_cluster));
@@ -86,7 +86,8 @@ impl Models<'_> {
             is_combined: self.world.is_combined(self.node),
             suspicion,
             has_dropped_directory: false,
-            expected: copy.map(|copy| self.partitions(&copy.last.image).into_iter().map(|it| it.id).collect()),
+            expected: copy.map(|copy| self.partitions(&copy.last.image)),
+            is_cut: self.world.standing(self.node).is_cut(),
             holdings: Holdings {
                 has_partitions: machine.has_partitions(),
                 behind_since: self.world.standing(self.node).behind_since(),
@@ -218,8 +219,11 @@ impl Sources for Models<'_> {
         }
     }
 
-    async fn ask_marks(&mut self, brokers: &BTreeSet<BrokerId>) -> BTreeMap<BrokerId, u64> {
-        brokers.iter().filter_map(|other| Some((*other, self.world.told_mark(node_of(*other))?))).collect()
+    async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned {
+        Returned {
+            marks: brokers.iter().filter_map(|other| Some((*other, self.world.told_mark(node_of(*other))?))).collect(),
+            running: brokers.iter().copied().filter(|other| self.world.serves(node_of(*other))).collect(),
+        }
     }
 
     async fn ask_leaders(&mut self, _: &LastEpochs, _: Duration) -> Comparison {

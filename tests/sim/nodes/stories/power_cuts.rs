@@ -4,8 +4,8 @@ use kafka_node_core::start_guard::start::{Danger, PATIENCE};
 
 use crate::clock::{MIN, MS, SEC, Time, to_time};
 use crate::nodes::families::emergencies::{EVENTS, two_topics};
-use crate::nodes::schedule::Step::{Dies, Down, Heal, Pass, Produce};
-use crate::nodes::schedule::{Client, Cluster, Halt, Kind, Schedule};
+use crate::nodes::schedule::Step::{Dies, Down, Heal, Lags, Pass, Produce};
+use crate::nodes::schedule::{Client, Cluster, Halt, Kind, Release, Schedule};
 use crate::nodes::world::World;
 
 const ZOOKEEPER: Kind = Kind::ALL[0];
@@ -76,6 +76,55 @@ fn a_replica_that_is_behind_does_not_lead_whenever_its_node_boots() {
             assert!(lost_seconds(&world) <= 1.5, "{delays:?}: {} s lost; {world}", lost_seconds(&world));
         }
     }
+}
+
+fn with_unclean_elections(kind: Kind) -> Schedule {
+    let mut schedule = two_topics(kind);
+    schedule.cluster.partitions.iter_mut().for_each(|partition| partition.elects_unclean = true);
+    schedule
+}
+
+#[test]
+fn a_replica_that_is_behind_wins_no_unclean_election() {
+    for kind in Kind::ALL {
+        for (seed, delays) in [[0, 0, 0], [0, 12, 12], [0, 3, 20], [0, 50, 50]].into_iter().enumerate() {
+            let mut world = running(with_unclean_elections(kind), seed as u64);
+            world.hosts[0].process.as_mut().expect("a supervisor").writer = None;
+            wait_until_unwritten(&mut world, 25 * SEC);
+            cut(&mut world, &delays.map(|seconds| seconds * SEC));
+            heal_unaided(&mut world);
+            assert!(lost_seconds(&world) <= 1.5, "{kind:?}, {delays:?}: {} s lost; {world}", lost_seconds(&world));
+        }
+    }
+}
+
+/// The first node's write-back is late, and the second one has left the ISR. Together they are a quorum.
+#[test]
+fn a_replica_that_has_left_the_isr_wins_no_unclean_election_while_another_one_waits() {
+    for kind in Kind::ALL {
+        for delay in [0, 7 * SEC, 20 * SEC] {
+            let mut world = running(with_unclean_elections(kind), 0);
+            world.go(&[Lags(1, 10 * MIN), Pass(2 * MIN)]);
+            world.hosts[0].process.as_mut().expect("a supervisor").writer = None;
+            wait_until_unwritten(&mut world, 25 * SEC);
+            world.go(&[Lags(1, OUTAGE)]);
+            cut(&mut world, &[0, 0, delay]);
+            heal_unaided(&mut world);
+            assert!(lost_seconds(&world) <= 1.5, "{kind:?}: {} s lost; {world}", lost_seconds(&world));
+        }
+    }
+}
+
+#[test]
+fn a_broker_that_is_behind_wins_an_unclean_election_if_no_fuller_one_returns() {
+    let mut schedule = with_unclean_elections(Kind::separate(Release::Kraft3));
+    schedule.cluster.voters = 1;
+    let mut world = running(schedule, 0);
+    age_marks(&mut world, &[25 * SEC]);
+    world.go(&[0, 1, 2].map(|node| Down(node, Halt::PowerCut, OUTAGE)));
+    world.go(&[Dies(1), Dies(2)]);
+    let held = held_times(&mut world);
+    assert!(held[0].abs_diff(to_time(PATIENCE)) <= 2 * SEC && world.serves(0), "{held:?}; {world}");
 }
 
 #[test]
