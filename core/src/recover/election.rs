@@ -60,6 +60,11 @@ impl Case {
     pub fn winner(&self) -> Option<(BrokerId, LogEnd)> {
         self.partition.running().find(|(broker, _)| self.choice == Choice::Elect(*broker))
     }
+
+    /// Whether an election passes over a replica that could not be read. New records then take the offsets of its last ones.
+    pub fn gives_up_replica(&self) -> bool {
+        self.partition.replicas.iter().any(|(_, survivor)| matches!(survivor, Survivor::Unknown(_)))
+    }
 }
 
 /// One request to the controller.

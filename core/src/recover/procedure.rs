@@ -46,6 +46,9 @@ pub struct Lost {
 pub enum Consent {
     DryRun,
     Ask,
+    /// To what can be undone.
+    Reversible,
+    /// To everything.
     Given,
 }
 
@@ -59,6 +62,8 @@ pub enum Stop<Sources> {
     /// A dry run cannot see past the return of the quorum.
     Shown,
     Declined,
+    /// The step cannot be undone, and the consent does not cover that.
+    Irreversible(Question),
     /// No new quorum may begin. Nothing was changed.
     Refused(Refusal, Box<Look<Sources>>),
     /// Nothing was changed. Contains the reason, as the next three do.
@@ -279,35 +284,54 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
         if agreed.is_empty() {
             return Ok(());
         }
-        self.require_consent(Question::Elect(agreed.len()))?;
-        if self.command.consent == Consent::Ask {
-            // A node may have returned or failed while the question was open.
-            let current = self.site.cases(&self.report.lost.brokers).await;
-            let current = current.map_err(|error| Stop::Unavailable(format!("no leader was elected: {error}")))?;
-            let current: BTreeMap<&PartitionId, &Case> = current.iter().map(|it| (&it.partition.id, it)).collect();
-            agreed.retain(|case| current.get(&case.partition.id) == Some(&case));
-        }
+        let gives_up = agreed.iter().any(Case::gives_up_replica);
+        self.require_consent(Question::Elect { partitions: agreed.len(), gives_up })?;
+        self.drop_changed(&mut agreed).await?;
         let mut elections = Elections::default();
         let mut due = Vec::new();
-        for case in &agreed {
-            let mut is_postponed = false;
+        let mut without_room = Vec::new();
+        for case in agreed {
+            let (mut has_failed, mut lacks_room) = (false, false);
             for fork in &case.forks {
                 let kept = self.site.keep(&case.partition.id, fork).await;
-                // The operator has agreed to go without a copy only if there is no room.
-                is_postponed |= matches!(kept, Err(NotKept::Failed(_)));
+                has_failed |= matches!(kept, Err(NotKept::Failed(_)));
+                lacks_room |= matches!(kept, Err(NotKept::NoRoom(_)));
                 elections.kept.insert((case.partition.id.clone(), fork.broker), kept);
             }
-            if !is_postponed {
-                due.push(case);
+            match (has_failed, lacks_room) {
+                // The next try may succeed, so the operator is not asked to give these records up.
+                (true, _) => {}
+                (false, true) => without_room.push(case),
+                (false, false) => due.push(case),
             }
         }
-        elections.errors = self.site.elect(&due).await;
+        let mut truncation = Ok(());
+        if !without_room.is_empty() {
+            self.operator.tell(News::TruncationPlan(&without_room));
+            truncation = self.require_consent(Question::Truncate(without_room.len()));
+            if truncation.is_ok() {
+                due.append(&mut without_room);
+            }
+            self.drop_changed(&mut due).await?;
+        }
+        elections.errors = self.site.elect(&Vec::from_iter(&due)).await;
         match self.site.leaders().await {
             Ok(leaders) => elections.leaders = leaders,
             Err(error) => elections.errors.push(format!("cannot read the new leaders: {error}")),
         }
         self.operator.tell(News::Elected(&self.report.cases, &elections));
         self.report.elections = Some(elections);
+        truncation
+    }
+
+    /// A node may have returned or failed while a question was open.
+    async fn drop_changed(&mut self, agreed: &mut Vec<Case>) -> Step<S> {
+        if self.command.consent == Consent::Ask {
+            let current = self.site.cases(&self.report.lost.brokers).await;
+            let current = current.map_err(|error| Stop::Unavailable(format!("no leader was elected: {error}")))?;
+            let current: BTreeMap<&PartitionId, &Case> = current.iter().map(|it| (&it.partition.id, it)).collect();
+            agreed.retain(|case| current.get(&case.partition.id) == Some(&case));
+        }
         Ok(())
     }
 
@@ -356,7 +380,8 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
         match self.command.consent {
             Consent::DryRun => Err(Stop::Shown),
             Consent::Ask if !self.operator.agrees(question) => Err(Stop::Declined),
-            Consent::Ask | Consent::Given => Ok(()),
+            Consent::Reversible if question.is_irreversible() => Err(Stop::Irreversible(question)),
+            Consent::Ask | Consent::Reversible | Consent::Given => Ok(()),
         }
     }
 

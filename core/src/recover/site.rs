@@ -128,6 +128,8 @@ pub enum News<'a, S: Site> {
     Delay(&'a str),
     /// With the brokers that are given up.
     ElectionPlan(&'a [Case], &'a BTreeSet<BrokerId>),
+    /// There is no room for a copy of the forks of these partitions.
+    TruncationPlan(&'a [Case]),
     Elected(&'a [Case], &'a Elections),
     /// The topics whose `min.insync.replicas` would be lowered.
     LoweringPlan(&'a [String]),
@@ -137,9 +139,25 @@ pub enum News<'a, S: Site> {
 pub enum Question {
     UseCopy,
     Rebuild,
-    /// For so many partitions.
-    Elect(usize),
+    /// `gives_up`: see [`Case::gives_up_replica`].
+    Elect {
+        partitions: usize,
+        gives_up: bool,
+    },
+    /// The forks of so many partitions, without a copy.
+    Truncate(usize),
     Lower,
+}
+
+impl Question {
+    /// Whether the step can lose something of which no copy is kept. A new quorum never follows the former members again.
+    pub fn is_irreversible(self) -> bool {
+        match self {
+            Question::UseCopy | Question::Rebuild | Question::Truncate(_) => true,
+            Question::Elect { gives_up, .. } => gives_up,
+            Question::Lower => false,
+        }
+    }
 }
 
 /// What has happened after the operator has agreed to the elections.

@@ -14,6 +14,7 @@ mod old_nodes;
 mod placement;
 mod rebuild;
 mod recover;
+mod recover_consent;
 mod retention;
 mod safety;
 mod shared_topic;

@@ -29,6 +29,7 @@ use terminal::Terminal;
 pub(super) use advice::hint;
 
 const UNCHANGED: &str = "nothing was changed";
+const NOT_BY_YES: &str = "--yes confirms only what can be undone; add --allow-irreversible, or answer at a terminal";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -56,9 +57,23 @@ pub(super) struct RecoverArgs {
     /// Print JSON; needs --dry-run or --yes
     #[arg(long)]
     json: bool,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation of what can be undone
     #[arg(long, short = 'y')]
     yes: bool,
+    /// With --yes, also confirm what cannot be undone: a new quorum, and the loss of records
+    #[arg(long)]
+    allow_irreversible: bool,
+}
+
+impl RecoverArgs {
+    fn consent(&self) -> Consent {
+        match (self.dry_run, self.yes, self.allow_irreversible) {
+            (true, _, _) => Consent::DryRun,
+            (false, false, _) => Consent::Ask,
+            (false, true, false) => Consent::Reversible,
+            (false, true, true) => Consent::Given,
+        }
+    }
 }
 
 pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
@@ -79,11 +94,7 @@ pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
         lost,
         has_backups: !args.from.is_empty(),
         lowers_minimum: args.lower_min_insync,
-        consent: match (args.dry_run, args.yes) {
-            (true, _) => Consent::DryRun,
-            (false, true) => Consent::Given,
-            (false, false) => Consent::Ask,
-        },
+        consent: args.consent(),
     };
     block_on(async {
         let mut site = RealSite::new(
@@ -124,6 +135,7 @@ fn explained(terminal: &Terminal<'_>, stop: Stop<Sources>) -> (Exit, Option<Stri
     match stop {
         Stop::Shown => (Exit::Yes, None),
         Stop::Declined => (terminal.declined.unwrap_or(Exit::No), None),
+        Stop::Irreversible(question) => (Exit::No, Some(format!("{}: {NOT_BY_YES}", terminal::left_undone(question)))),
         Stop::Refused(refusal, situation) => {
             let exit = if matches!(refusal, Refusal::MajorityLeft(_)) { Exit::Unavailable } else { Exit::No };
             let why = advice::explained(terminal.config, terminal.args, &situation, &refusal);

@@ -188,9 +188,20 @@ fn verdict(config: &Config, case: &Case) -> String {
     let mut text = format!("lost: any records from offset {end} on");
     if !case.forks.is_empty() {
         let place = config.paths.state_dir.join("kept");
-        text += &format!("; the truncated ones are first copied to {}, if there is room", place.display());
+        text += &format!("; the truncated ones are first copied to {}", place.display());
     }
     text
+}
+
+/// The records that an election would truncate without a copy.
+pub(super) fn without_room(config: &Config, cases: &[Case], shows_details: bool) -> String {
+    let line = |case: &Case| format!("  {}: up to {} records\n", partition_name(&case.partition.id), truncated(case));
+    format!(
+        "\n{} has no room for records that the new leaders lack:\n{}To keep them, make room there, or run the command on \
+         another node.",
+        config.paths.state_dir.join("kept").display(),
+        limited(cases.iter().map(line).collect(), shows_details)
+    )
 }
 
 pub(super) fn summary(config: &Config, cases: &[Case], elections: &Elections) -> String {

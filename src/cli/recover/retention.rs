@@ -5,13 +5,15 @@
 use std::time::Duration;
 
 use crate::cli::Exit;
-use crate::cli::common::{Row, confirm, fail, log_change, print, table, user_and_node};
+use crate::cli::common::{Row, fail, log_change, print, table, user_and_node};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::recover::held_topics::{self, HeldTopics, Reading};
+use crate::recover::procedure::Consent;
 use crate::recover::retention::restorable;
 
-use super::RecoverArgs;
+use super::terminal::confirm_irreversible;
+use super::{NOT_BY_YES, RecoverArgs, UNCHANGED};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -29,14 +31,16 @@ pub(super) async fn restore(config: &Config, args: &RecoverArgs) -> Exit {
         "These limits of the backup apply again, and Kafka deletes what exceeds them:\n\n{}",
         listed(&shown)
     ));
-    if args.dry_run {
-        return Exit::Yes;
-    }
-    if !args.yes
-        && let Err(exit) =
-            confirm("Was none of them raised after the backup, and no cleanup.policy changed?", "nothing was changed")
-    {
-        return exit;
+    match args.consent() {
+        Consent::DryRun => return Exit::Yes,
+        Consent::Reversible => return fail(Exit::No, &format!("{UNCHANGED}: {NOT_BY_YES}")),
+        Consent::Ask => {
+            let question = "Was none of them raised after the backup, and no cleanup.policy changed?";
+            if let Err(exit) = confirm_irreversible(question, UNCHANGED) {
+                return exit;
+            }
+        }
+        Consent::Given => {}
     }
     match held_topics::restore(config, &shown, Deadline::after(LIMIT * 2)).await {
         Ok(()) => {

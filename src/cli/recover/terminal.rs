@@ -2,10 +2,12 @@
 //!
 //! Effects: through `common`, stdout and the terminal.
 
+use std::io::IsTerminal;
+
 use serde_json::Value;
 
 use crate::cli::Exit;
-use crate::cli::common::{confirm, print, print_error, print_remark};
+use crate::cli::common::{confirm, fail, print, print_error, print_remark};
 use crate::config::Config;
 use crate::model::Priority;
 use crate::recover::held_topics::some_of;
@@ -61,6 +63,7 @@ impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
             News::AwaitsBrokers => show("the quorum is back; waiting for the brokers"),
             News::Delay(text) => show(text),
             News::ElectionPlan(cases, lost) => show(&partitions::describe(config, cases, lost, self.args.details)),
+            News::TruncationPlan(cases) => show(&partitions::without_room(config, cases, self.args.details)),
             News::Elected(cases, elections) => {
                 show(&partitions::summary(config, cases, elections));
                 elections.errors.iter().for_each(|error| print_error(error));
@@ -76,15 +79,34 @@ impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
     }
 
     fn agrees(&mut self, question: Question) -> bool {
-        let answer = match question {
-            Question::UseCopy => confirm("Bring back the quorum from this copy?", UNCHANGED),
-            Question::Rebuild => confirm("Rebuild the metadata?", UNCHANGED),
-            Question::Elect(count) => {
-                confirm(&format!("Elect a leader for {}?", counted(count)), "no leader was elected")
-            }
-            Question::Lower => confirm("Lower it until the replicas are back?", "min.insync.replicas stays"),
+        let text = match question {
+            Question::UseCopy => "Bring back the quorum from this copy?".to_owned(),
+            Question::Rebuild => "Rebuild the metadata?".to_owned(),
+            Question::Elect { partitions, .. } => format!("Elect a leader for {}?", counted(partitions)),
+            Question::Truncate(_) => "Truncate these records without a copy?".to_owned(),
+            Question::Lower => "Lower it until the replicas are back?".to_owned(),
         };
-        self.declined = answer.err();
+        let ask = if question.is_irreversible() { confirm_irreversible } else { confirm };
+        self.declined = ask(&text, &left_undone(question)).err();
         self.declined.is_none()
+    }
+}
+
+/// As `confirm`, for a step that `--yes` alone does not confirm.
+pub(super) fn confirm_irreversible(question: &str, unchanged: &str) -> Result<(), Exit> {
+    if !std::io::stdin().is_terminal() {
+        let why = "there is no terminal to ask for confirmation; use --yes --allow-irreversible";
+        return Err(fail(Exit::Usage, &format!("{unchanged}: {why}")));
+    }
+    confirm(question, unchanged)
+}
+
+/// The state in which a question without a yes leaves the cluster.
+pub(super) fn left_undone(question: Question) -> String {
+    match question {
+        Question::UseCopy | Question::Rebuild => UNCHANGED.to_owned(),
+        Question::Elect { .. } => "no leader was elected".to_owned(),
+        Question::Truncate(partitions) => format!("{} got no leader, for lack of room for a copy", counted(partitions)),
+        Question::Lower => "min.insync.replicas stays".to_owned(),
     }
 }

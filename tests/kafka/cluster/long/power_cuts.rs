@@ -189,13 +189,18 @@ mod variants {
         site.cut_power(&[2, 3]);
         site.bed.until_printed(1, &format!("{RECOVER} --dry-run"), "the newest copy");
         let mut recover = site.bed.command(1);
-        let mut recover = recover.args(RECOVER.split(' ')).arg("--yes").stdout(Stdio::null()).spawn().expect("recover");
+        let mut recover = recover
+            .args(RECOVER.split(' '))
+            .args(["--yes", "--allow-irreversible"])
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("recover");
         let kept = site.bed.node_dir(1).join("state/kept");
         site.bed.until(1, "replacing its metadata", START, |_| kept.exists());
         recover.kill().and_then(|()| recover.wait()).expect("its end");
         site.cut_power(&[1]);
         site.bed.start(1);
-        let words = Vec::from_iter(RECOVER.split(' ').chain(["--yes"]));
+        let words = Vec::from_iter(RECOVER.split(' ').chain(["--yes", "--allow-irreversible"]));
         site.bed.until(1, "recovered", START * 2, |_| say(&site.bed, 1, &words).0);
         assert_eq!(orders.counts(Some(1)), [200; PARTITIONS as usize]);
     }

@@ -175,7 +175,7 @@ fn one_of_three_secured_combined_nodes_brings_the_cluster_back() {
     let kept = bed.node_dir(1).join("state/kept");
     assert!(!kept.exists() && !bed.node_dir(1).join("state/recovery").exists());
     let begin = Instant::now();
-    let said = run(&bed, 1, &format!("{BOTH} --yes"), true, "kafka-node apply");
+    let said = run(&bed, 1, &format!("{BOTH} --yes --allow-irreversible"), true, "kafka-node apply");
     println!("{said}\nrecover took {:?}", begin.elapsed());
     assert_eq!(fs::read_dir(&kept).expect("the former log").count(), 1);
     has_nothing_to_do(&bed, &format!("{BOTH} --yes"));
@@ -212,7 +212,16 @@ mod variants {
         run(&bed, 1, "recover --lost kafkanode2 --yes", false, "kafkanode2 is not lost");
         let (second, third) = (backup(&bed, 2), backup(&bed, 3));
         run(&bed, 1, &format!("recover --from {second} --yes"), false, "ssh kafkanode3 sudo kafka-node backup -");
-        println!("{}", run(&bed, 1, &format!("recover --from {second} --from {third} --yes"), true, "the newest copy"));
+        println!(
+            "{}",
+            run(
+                &bed,
+                1,
+                &format!("recover --from {second} --from {third} --yes --allow-irreversible"),
+                true,
+                "the newest copy"
+            )
+        );
         bed.until(1, "ready", START, ready);
         assert_eq!(client(&bed, 2, "after"), format!("{ALL_IS_THERE}, 0 ACLs"));
         assert_eq!(brokers(&bed), before, "a broker has restarted");
@@ -229,7 +238,7 @@ mod variants {
         run(&bed, 1, &format!("{BOTH} --yes"), false, "quorum = \"dynamic\"");
         let file = bed.config().with_file_name("conf.d/kraft.toml");
         fs::write(&file, fs::read_to_string(&file).expect("read").replace("'static'", "'dynamic'")).expect("edited");
-        run(&bed, 1, &format!("{BOTH} --lower-min-insync --yes"), true, "as the only voter");
+        run(&bed, 1, &format!("{BOTH} --lower-min-insync --yes --allow-irreversible"), true, "as the only voter");
         assert_eq!(client(&bed, 1, "after"), format!("{ALL_IS_THERE}, 0 ACLs"));
         [2, 3].into_iter().for_each(|n| empty(&bed, n, &MACHINE));
         [2, 3].into_iter().for_each(|n| bed.start(n));
@@ -248,10 +257,11 @@ mod variants {
 
         // The command comes before the survivor's service.
         lose(&mut bed, &[1, 2, 3]);
-        run(&bed, 1, &format!("{BOTH} --yes"), false, "start it, then run the same command again");
+        run(&bed, 1, &format!("{BOTH} --yes --allow-irreversible"), false, "start it, then run the same command again");
         bed.start(1);
         bed.until(1, "supervised", START, |status| !status.is_null());
-        let said = run(&bed, 1, &format!("{BOTH} --lower-min-insync --yes"), true, "kafka-node apply");
+        let said =
+            run(&bed, 1, &format!("{BOTH} --lower-min-insync --yes --allow-irreversible"), true, "kafka-node apply");
         assert!(said.contains("replace kafkanode2, kafkanode3."), "{said}");
         assert_eq!(client(&bed, 1, "after"), format!("{ALL_IS_THERE}, 0 ACLs"));
         let mistyped = bed.until_printed(1, "recover --lost kafkanode1 --lost kafkanode2 --yes", "kafka-node apply");

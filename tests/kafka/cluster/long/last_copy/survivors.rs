@@ -64,9 +64,11 @@ pub fn the_fullest_one_leads(bed: &mut Bed, net: &'static str, release: fn(&Bed)
     assert_eq!((Value::from_iter(ends), &plan["fullest"]), (json!([null, 100, 200]), &json!(3)), "{plan:#}");
     let (asked, said) = say(bed, 2, &["recover", "--lost", "kafkanode1"]);
     assert!(!asked && said.contains("no terminal"), "{said}");
+    let (elected, said) = say(bed, 2, &["recover", "--lost", "kafkanode1", "--yes"]);
+    assert!(!elected && said.contains("add --allow-irreversible"), "{said}");
     log.until("still no leader", |seen| seen.leader.is_none());
 
-    let (elected, said) = say(bed, 2, &["recover", "--lost", "kafkanode1", "--yes"]);
+    let (elected, said) = say(bed, 2, &["recover", "--lost", "kafkanode1", "--yes", "--allow-irreversible"]);
     assert!(elected && said.contains("The disks of kafkanode1 may have the last copy"), "{said}");
     log.until("the former order", |seen| seen.replicas == [1, 2, 3].map(BrokerId));
     assert_eq!(log.counts(Some(2)), [200]);

@@ -49,7 +49,7 @@ mod variants {
 
     #[test]
     fn no_limit_is_read_from_a_leader_that_the_others_may_have_replaced() {
-        const RESTORE: &str = "recover --restore-retention --yes";
+        const RESTORE: &str = "recover --restore-retention --yes --allow-irreversible";
         budget::take(6, 70);
         let (mut bed, _, [leader, one, other]) = start("127.0.168");
         freeze(&bed, one);

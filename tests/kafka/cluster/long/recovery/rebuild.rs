@@ -37,7 +37,7 @@ fn lose_metadata(bed: &mut Bed) {
 
 /// Follows the advice of the command, and returns what it has printed in the end.
 fn recover(bed: &Bed, options: &str) -> String {
-    let mut command = format!("recover --yes{options}");
+    let mut command = format!("recover --yes --allow-irreversible{options}");
     if bed.nodes().count() > 1 {
         run(bed, 1, &command, false, "ssh kafkanode2 sudo kafka-node backup - > kafkanode2.now.tar");
     }
@@ -92,7 +92,14 @@ fn loses_all_metadata_twice(bed: &mut Bed) {
     assert_eq!(client(bed, 1, "restored"), restored);
     // The other nodes are not ready until `apply` has added them to the quorum.
     bed.nodes().for_each(|n| _ = bed.until(n, "a ready broker", START, |s| s["services"]["kafka"]["state"] == "ready"));
-    let said = run(bed, 1, "recover --restore-retention --yes", true, "short      retention.ms           43200000");
+    run(bed, 1, "recover --restore-retention --yes", false, "add --allow-irreversible");
+    let said = run(
+        bed,
+        1,
+        "recover --restore-retention --yes --allow-irreversible",
+        true,
+        "short      retention.ms           43200000",
+    );
     assert!(!said.contains("raised "), "the client has set that limit: {said}");
     bed.until_printed(1, "recover --restore-retention --dry-run", "nothing to do");
 
@@ -174,7 +181,7 @@ mod variants {
         remove_metadata(&bed, 2);
         [1, 2].into_iter().for_each(|n| bed.start(n));
         bed.until_printed(1, "why", "has no data");
-        let command = format!("recover --yes --lost kafkanode3 --from {}", backup(&bed, 2));
+        let command = format!("recover --yes --allow-irreversible --lost kafkanode3 --from {}", backup(&bed, 2));
         run(&bed, 1, &command, true, "Lost too: the records and topics that only kafkanode3 had");
         assert!(client(&bed, 1, "after").starts_with("360 records, 0 aborted, offset 42"));
         bed.start(3);

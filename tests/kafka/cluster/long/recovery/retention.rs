@@ -38,7 +38,7 @@ async fn a_limit_that_the_broker_does_not_show_yet_is_not_overwritten() {
     until("the large topic", async || broker.partitions(large.name, LIMIT).await.expect("metadata")).await;
     let values = [(TIME, Some(MONTH.to_owned()))].into();
     broker.alter(&[Alteration { resource: Resource::Topic("raised".to_owned()), values }], LIMIT).await.expect("set");
-    let said = run(&bed, 1, "recover --restore-retention --yes", true, "the limits are restored");
+    let said = run(&bed, 1, "recover --restore-retention --yes --allow-irreversible", true, "the limits are restored");
 
     let once_restored = async || {
         let settings = broker.topic_configs(&topics, &[TIME], LIMIT).await.expect("settings");
