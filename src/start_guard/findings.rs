@@ -41,6 +41,16 @@ pub(super) fn of(config: &Config, hold: &Hold, metadata: Option<&Path>) -> Findi
             ),
         ),
         Danger::WouldLead(endangered) => would_lead(config, endangered, &hold.running, &anyway),
+        Danger::Unkept { partitions, error } => replicas_lost(
+            Weight::Refuse,
+            &format!(
+                "the broker would truncate acknowledged records of {}, which their leader lacks, and kafka-node cannot \
+                 copy them to {}: {error}",
+                named(partitions),
+                config.paths.state_dir.join("kept").display()
+            ),
+            &format!("correct that; or copy those partitions' directories yourself, and start anyway: {anyway}"),
+        ),
         Danger::Behind(fresher) => replicas_lost(
             Weight::Wait,
             BEHIND,

@@ -16,9 +16,9 @@ use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
-use crate::model::{ExitCause, Moment, Priority, Role, Signature};
+use crate::model::{ExitCause, Moment, PartitionId, Priority, Role, Signature};
 
-use super::copies::{Holdings, partition_name};
+use super::copies::{Holdings, Tail, partition_name};
 use super::disks::{self, Inventory};
 use super::evidence::{Known, Survey};
 use super::findings::{self, override_file};
@@ -75,14 +75,22 @@ impl StartGuard {
     pub(crate) fn judge(&mut self, config: &Config, site: &Site, asks_cluster: bool, inquire: Inquire) -> Verdict {
         let explain = |hold| findings::of(config, &hold, site.metadata.as_deref());
         let begun = self.now();
-        if let Some(verdict) = self.memory.repeated(begun) {
+        let candidate = candidate(config);
+        if let Some(verdict) = self.memory.repeated(begun).filter(|_| !candidate.is_overridden) {
             return verdict.map(explain);
         }
         let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire);
         self.learn(config, survey.known.clone());
         let holdings = survey.holdings.clone();
         let now = self.now();
-        let verdict = self.memory.judge(candidate(config), survey, begun, now).map(explain);
+        let mut verdict = self.memory.judge(candidate, survey, begun, now);
+        if let memory::Verdict::Go(permit) = &verdict
+            && let Some(unkept) = keep_all(config, &permit.tails)
+        {
+            let end = self.now();
+            verdict = self.memory.judge_unkept(candidate, unkept, now, end).unwrap_or(verdict);
+        }
+        let verdict = verdict.map(explain);
         if !matches!(verdict, Verdict::Go(_)) {
             self.announce(config, &holdings);
         }
@@ -132,9 +140,9 @@ impl StartGuard {
         }
         for tail in &permit.tails {
             let place = tail.place(&config.paths.state_dir);
-            let result = match keep_from_disk(tail, &config.paths.state_dir) {
-                Ok(()) => format!("a copy is in {}", place.display()),
-                Err(error) => format!("kafka-node cannot keep a copy in {}: {error}", place.display()),
+            let result = match place.exists() {
+                true => format!("a copy is in {}", place.display()),
+                false => "kafka-node could not keep a copy, and the operator has overridden the wait".to_owned(),
             };
             let (name, start) = (partition_name(&tail.partition), tail.offsets.start);
             let text =
@@ -151,6 +159,19 @@ impl StartGuard {
         let _ = fs::remove_file(file(config));
         std::mem::take(self).aftermath
     }
+}
+
+/// Copies the records that the broker will truncate. Returns the partitions for which that fails, and the last error.
+fn keep_all(config: &Config, tails: &[Tail]) -> Option<(Vec<PartitionId>, String)> {
+    let mut partitions = Vec::new();
+    let mut last_error = None;
+    for tail in tails {
+        if let Err(error) = keep_from_disk(tail, &config.paths.state_dir) {
+            partitions.push(tail.partition.clone());
+            last_error = Some(error.to_string());
+        }
+    }
+    Some((partitions, last_error?))
 }
 
 /// This node's controller has the newest copy now, so its broker need not wait for a quorum that has. Blocks.

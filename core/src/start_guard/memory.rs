@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::model::{BrokerId, Moment};
+use crate::model::{BrokerId, Moment, PartitionId};
 
 use super::copies::Tail;
 use super::evidence::Survey;
@@ -14,6 +14,8 @@ use super::start::{Aftermath, ClusterView, Danger, Start, StartFacts, Suspicion,
 /// spends only a fraction of its time on it.
 const PAUSE_FACTOR: u32 = 2;
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// A copy of records that has failed is tried again after this multiple of its time, because it may write gigabytes.
+const COPY_PAUSE_FACTOR: u32 = 10;
 /// How long the permission to start outlasts the stop of a JVM that only votes. The quorum may be gone without it.
 const CLEARANCE: Duration = Duration::from_secs(120);
 
@@ -98,7 +100,7 @@ impl Memory {
                 self.held_since.get_or_insert(begun);
                 self.clearance = None;
             }
-            Danger::OlderMetadata => self.clearance = None,
+            Danger::OlderMetadata | Danger::Unkept { .. } => self.clearance = None,
             Danger::NoQuorum | Danger::Unreadable(_) | Danger::BehindByOwnCopy(_) => {
                 if let Some((_, permit)) = self.clearance.as_ref().filter(|(until, _)| now < *until) {
                     return Verdict::Go(permit.clone());
@@ -106,6 +108,25 @@ impl Memory {
             }
         }
         verdict
+    }
+
+    /// The tails of a permit could not be copied for `partitions`, from `begun` until `now`. They may be the last copy of
+    /// those records, so this returns the verdict that replaces the permit, unless the operator accepts the loss.
+    pub fn judge_unkept(
+        &mut self,
+        candidate: Candidate,
+        (partitions, error): (Vec<PartitionId>, String),
+        begun: Moment,
+        now: Moment,
+    ) -> Option<Verdict> {
+        if candidate.is_overridden {
+            return None;
+        }
+        let hold = Hold { danger: Danger::Unkept { partitions, error }, running: BTreeSet::new() };
+        let verdict = if candidate.is_combined { Verdict::OnlyVote(hold) } else { Verdict::Wait(hold) };
+        self.last = Some((now + now.since(begun) * COPY_PAUSE_FACTOR, verdict.clone()));
+        self.clearance = None;
+        Some(verdict)
     }
 
     /// The JVM that only votes stops now, so that the broker can start with `permit`.
@@ -205,6 +226,18 @@ mod tests {
             assert!(!starts(&mut memory, 2, blank_disk(proof)));
             assert!(!starts(&mut memory, 3, blank_disk(ClusterView::NoQuorum)));
         }
+    }
+
+    #[test]
+    fn records_without_a_copy_hold_the_broker_back_until_the_operator_accepts_their_loss() {
+        let at = |second| Moment::from_origin(Duration::from_secs(second));
+        let mut memory = Memory::default();
+        let mut judge = |is_overridden| {
+            let candidate = Candidate { broker: OWN, is_combined: true, is_only_broker: false, is_overridden };
+            memory.judge_unkept(candidate, (vec![("t".to_owned(), 0)], "full".to_owned()), at(0), at(2))
+        };
+        assert!(judge(true).is_none() && matches!(judge(false), Some(Verdict::OnlyVote(_))));
+        assert!(memory.repeated(at(21)).is_some() && memory.repeated(at(22)).is_none());
     }
 
     #[test]

@@ -154,6 +154,11 @@ pub enum Danger {
     Behind(BTreeSet<BrokerId>),
     /// The same by the broker's own copy of the metadata, while there is no other.
     BehindByOwnCopy(BTreeSet<BrokerId>),
+    /// The broker would truncate acknowledged records of these partitions, and their copy has failed with `error`.
+    Unkept {
+        partitions: Vec<PartitionId>,
+        error: String,
+    },
 }
 
 /// A partition that the broker could lead without records that another replica may have.
