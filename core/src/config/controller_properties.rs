@@ -63,23 +63,43 @@ pub fn is_shared<'a>(key: &str, mut of_brokers: impl Iterator<Item = &'a str>) -
     (decided || of_plugin) && !["log.dir", "log.dirs"].contains(&key)
 }
 
-/// Kafka's defaults of the properties in [`DECIDED`] that files often repeat.
-const DEFAULTS: [(&str, &str); 8] = [
+/// Kafka's defaults of the shared properties. The others name classes, users or secrets, or have no fixed default.
+const DEFAULTS: [(&str, &str); 17] = [
     ("allow.everyone.if.no.acl.found", "false"),
     ("auto.leader.rebalance.enable", "true"),
+    ("broker.session.timeout.ms", "9000"),
+    ("controller.quota.window.num", "11"),
+    ("controller.quota.window.size.seconds", "1"),
     ("default.replication.factor", "1"),
     ("delete.topic.enable", "true"),
     ("leader.imbalance.check.interval.seconds", "300"),
-    ("min.insync.replicas", "1"),
+    ("metadata.max.idle.interval.ms", "500"),
     ("num.partitions", "1"),
+    ("quota.window.num", "11"),
+    ("quota.window.size.seconds", "1"),
+    ("remote.log.storage.system.enable", "false"),
     ("unclean.leader.election.enable", "false"),
+    ("unclean.leader.election.interval.ms", "300000"),
+    ("unstable.api.versions.enable", "false"),
+    ("unstable.feature.versions.enable", "false"),
 ];
 
 /// Whether a controller that gets this property of the brokers decides differently than without it. The brokers apply
-/// `log.*` and `group.*` themselves, and a controller only validates with them.
+/// `log.*` and `group.*` themselves, and a controller only validates with them. They apply `min.insync.replicas` too, until
+/// a controller stores its own value for all of them, so a lower one there would only do harm.
 pub fn changes_controllers<'a>(key: &str, value: &str, of_brokers: impl Iterator<Item = &'a str>) -> bool {
     let is_default = DEFAULTS.iter().any(|(name, default)| *name == key && default.eq_ignore_ascii_case(value));
-    is_shared(key, of_brokers) && !is_default && !key.starts_with("log.") && !key.starts_with("group.")
+    let brokers_apply = key.starts_with("log.") || key.starts_with("group.") || key == "min.insync.replicas";
+    is_shared(key, of_brokers) && !is_default && !brokers_apply
+}
+
+/// The value with which a controller decides as it did without the property; `None` if there is none. A controller that
+/// had no authorizer gets that of the brokers, and so must get their rule for resources without ACLs too.
+pub fn former_value(key: &str, had_authorizer: bool) -> Option<&'static str> {
+    if key == "allow.everyone.if.no.acl.found" && !had_authorizer {
+        return None;
+    }
+    DEFAULTS.iter().find(|(name, _)| *name == key).map(|(_, default)| *default)
 }
 
 /// Kafka's name for a client on a listener without TLS and SASL.

@@ -186,14 +186,16 @@ fn a_log4j_file_with_another_level_is_kept() {
 }
 
 #[test]
-fn settings_that_are_new_for_the_controllers_are_reported() {
+fn separate_controllers_keep_their_former_values() {
+    const UNCLEAN: &str = "unclean.leader.election.enable";
     let with_settings = |number, services: &[&str]| {
         let tree = node(number, services);
         if services.contains(&"broker") {
             tree.append(
                 BROKER,
-                "delete.topic.enable=false\nnum.partitions=12\nmin.insync.replicas=1\nlog.retention.hours=1\n",
+                "delete.topic.enable=false\nnum.partitions=12\nmin.insync.replicas=2\nlog.retention.hours=1\n",
             );
+            tree.append(BROKER, &format!("{UNCLEAN}=true\ncreate.topic.policy.class.name=example.Policy\n"));
         }
         if services.contains(&"controller") {
             tree.append(CONTROLLER, "num.partitions=12\n");
@@ -202,27 +204,26 @@ fn settings_that_are_new_for_the_controllers_are_reported() {
     };
     let apart =
         [1, 2, 3, 4].map(|number| with_settings(number, if number == 4 { &["broker"] } else { &["controller"] }));
-    for (ended, knows_controllers) in
-        [(imported(&with_settings(1, BOTH)), true), (imported(&apart[3]), false), (joined(&apart), true)]
-    {
-        let keys = ["delete.topic.enable=", "num.partitions=", "min.insync.replicas=", "log.retention.hours="];
-        assert_eq!(
-            keys.map(|key| to_check(&ended).contains(key)),
-            [true, !knows_controllers, false, false],
-            "{}",
-            ended.err
-        );
+    for ended in [imported(&with_settings(1, BOTH)), joined(&apart)] {
+        let controller = planned(&ended, "k1", Role::Controller);
+        let keys = [UNCLEAN, "delete.topic.enable", "num.partitions", "min.insync.replicas"];
+        let values = keys.map(|key| property(&controller, key).unwrap_or_default());
+        assert_eq!(values, ["false", "true", "12", "2"], "{}", ended.shown());
+        assert!(ended.out.contains(&format!("\"{UNCLEAN}\" = \"true\"")), "the brokers keep theirs: {}", ended.out);
+        assert_eq!(to_check(&ended).matches("did not have this line").count(), 1, "{}", ended.err);
+        assert!(to_check(&ended).contains("create.topic.policy.class.name"), "{}", ended.err);
     }
 }
 
 #[test]
-fn a_replication_factor_that_only_the_brokers_had_is_reported() {
+fn a_replication_factor_that_only_the_brokers_had_stays_theirs() {
+    const FORMER: &str = "[controller.properties]\n\"default.replication.factor\" = \"1\"";
     let tree = node(1, BOTH);
-    assert!(!to_check(&imported(&tree)).contains("default.replication.factor"), "no file has the line");
+    assert!(!imported(&tree).out.contains(FORMER), "no file has the line");
     tree.append(BROKER, "default.replication.factor=3\n");
-    assert!(to_check(&imported(&tree)).contains("default.replication.factor=3"));
+    assert!(imported(&tree).out.contains(FORMER));
     tree.append(CONTROLLER, "default.replication.factor=3\n");
-    assert!(!to_check(&imported(&tree)).contains("default.replication.factor"));
+    assert!(!imported(&tree).out.contains(FORMER));
 }
 
 #[test]

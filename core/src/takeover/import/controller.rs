@@ -1,7 +1,7 @@
 //! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new
-//! configuration), and reports the broker's settings that controllers get now. `nodes`, `lines` and `import` call it.
+//! configuration), and keeps the broker's settings from changing a controller. `nodes`, `lines` and `import` call it.
 
-use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers};
+use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers, former_value};
 use crate::model::Role;
 
 use super::broker::{host_and_port, is_wildcard, replaced};
@@ -15,9 +15,13 @@ pub(super) const NAMES: &str = "controller.listener.names";
 const DEFAULT_PORT: u64 = 9093;
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const MAP: &str = "listener.security.protocol.map";
-/// The end of the note about a property of the brokers that is new for a controller.
-pub(super) const NOW_EFFECTIVE: &str = "but kafka-node gives it to them, and they decide about topics, permissions and quotas. Check that it \
-    should take effect; otherwise set Kafka's default in [controller.properties]";
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+/// The end of the note about a property of the brokers that is new for a controller, and has no [`former_value`].
+pub(super) const NOW_EFFECTIVE: &str = "but kafka-node gives it to them, and import knows no value that switches it off. Check that it \
+    should take effect; otherwise move it to the properties of each broker's [[node]]";
+/// Why the configuration has a [`former_value`].
+pub(super) const AS_BEFORE: &str =
+    "[controller.properties]: the controllers keep Kafka's default, although the brokers have another value";
 
 /// Whether a JVM with these properties runs both broker and controller.
 pub fn is_combined(properties: &Effective) -> bool {
@@ -94,25 +98,26 @@ impl Import<'_> {
         }
     }
 
-    /// Reports the properties of the broker that change what the controllers decide, unless the controller has them.
+    /// kafka-node gives the controllers some properties of the broker. Where this node's controller did not have one, it
+    /// keeps its former value. For the controllers of other nodes, `join` does that.
     pub fn dormant_properties(&mut self) {
         let found = self.found;
-        if !found.kraft() {
-            return;
-        }
+        let Some(Service { properties: file, .. }) = found.controller() else { return };
         let written = self.draft.for_all_brokers();
         for (key, value) in written.iter().filter_map(|(key, value)| Some((key, value.as_str()?))) {
-            let why = match found.controller().map(|controller| &controller.properties) {
-                _ if !changes_controllers(key, value, written.keys().map(String::as_str)) => continue,
-                // A default of kafka-node is reported with the other new properties.
-                _ if found.property(Role::Kafka, key).is_empty() => continue,
-                Some(file) if file.contains_key(key) => continue,
-                Some(_) => format!("the controllers did not have this line, {NOW_EFFECTIVE}"),
-                None => format!(
-                    "the controllers may not have this line (import --join compares their files), {NOW_EFFECTIVE}"
-                ),
-            };
-            self.note(NoteKind::Dangerous, &labelled(Role::Controller, key), shown(key, value), why);
+            // A default of kafka-node is reported with the other new properties.
+            let is_new = !file.contains_key(key) && !found.property(Role::Kafka, key).is_empty();
+            if !is_new || !changes_controllers(key, value, written.keys().map(String::as_str)) {
+                continue;
+            }
+            let label = labelled(Role::Controller, key);
+            if let Some(former) = former_value(key, file.contains_key(AUTHORIZER)) {
+                self.draft.set_nested("controller", "properties", key, former);
+                self.note(NoteKind::Taken, &label, labelled(Role::Controller, &shown(key, former)), AS_BEFORE);
+            } else {
+                let why = format!("the controllers did not have this line, {NOW_EFFECTIVE}");
+                self.note(NoteKind::Dangerous, &label, shown(key, value), why);
+            }
         }
     }
 

@@ -12,8 +12,9 @@ use crate::config;
 use crate::model::Role;
 
 use super::broker::{LOOPBACK, replaced};
-use super::controller::NOW_EFFECTIVE;
+use super::controller::{AS_BEFORE, AUTHORIZER, NOW_EFFECTIVE};
 use super::draft::{Draft, DraftNode, UNKNOWN_ID, shown_value, whose};
+use super::lines::labelled;
 use super::{FileContent, Imported, Note, NoteKind, shown};
 
 /// Table and key; and the name of the entry if the key is a nested table, such as `[kafka.properties]`.
@@ -309,7 +310,7 @@ fn common<T: PartialEq>(mut items: impl Iterator<Item = Option<T>>) -> Option<T>
 }
 
 /// Controllers get a part of `[kafka.properties]`, which the join changes. A controller keeps what it had from the
-/// broker of its node; what it gets from other nodes is reported.
+/// broker of its node; in the place of what it would get from other nodes, it keeps Kafka's default.
 fn controllers(sources: &[NodeFile], joined: &mut Draft) -> Vec<Note> {
     let for_all = joined.for_all_brokers();
     let lacks = |source: &NodeFile, line: &str| {
@@ -324,14 +325,32 @@ fn controllers(sources: &[NodeFile], joined: &mut Draft) -> Vec<Note> {
             node.set(&["controller", "properties", line], value);
         }
     }
-    let note = |(line, value): (&String, &Value)| {
-        let value = value.as_str()?;
+    let mut notes = Vec::new();
+    for (line, value) in for_all.iter().filter_map(|(line, value)| Some((line, value.as_str()?))) {
         let without = sources.iter().filter(|source| !source.node.has(Role::Kafka) && lacks(source, line));
-        let without: Vec<&str> = without.map(|source| source.node.name.as_str()).collect();
-        let is_new =
-            !without.is_empty() && config::changes_controllers(line, value, for_all.keys().map(String::as_str));
-        let why = format!("the controllers on {} did not have this line, {NOW_EFFECTIVE}", without.join(", "));
-        is_new.then(|| Note { kind: NoteKind::Dangerous, key: line.clone(), what: shown(line, value), why })
-    };
-    for_all.iter().filter_map(note).collect()
+        let without: Vec<&NodeFile> = without.collect();
+        // A default of kafka-node is reported by each import, with the other new properties.
+        let is_new = !without.is_empty() && sources.iter().any(|it| it.get("kafka", "properties", line).is_some());
+        if !is_new || !config::changes_controllers(line, value, for_all.keys().map(String::as_str)) {
+            continue;
+        }
+        let had_authorizer = without.iter().all(|source| !lacks(source, AUTHORIZER));
+        let names: Vec<&str> = without.iter().map(|source| source.node.name.as_str()).collect();
+        let Some(former) = config::former_value(line, had_authorizer) else {
+            let why = format!("the controllers on {} did not have this line, {NOW_EFFECTIVE}", names.join(", "));
+            notes.push(Note { kind: NoteKind::Dangerous, key: line.clone(), what: shown(line, value), why });
+            continue;
+        };
+        // The common table would also count for the other controllers, and for the broker of a combined JVM.
+        if without.len() == sources.iter().filter(|source| source.node.has(Role::Controller)).count() {
+            joined.set_nested("controller", "properties", line, former);
+        } else {
+            for node in joined.node.iter_mut().filter(|node| names.contains(&node.name.as_str())) {
+                node.set(&["controller", "properties", line], json!(former));
+            }
+        }
+        let what = labelled(Role::Controller, &shown(line, former));
+        notes.push(Note { kind: NoteKind::Taken, key: line.clone(), what, why: AS_BEFORE.to_owned() });
+    }
+    notes
 }
