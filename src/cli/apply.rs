@@ -36,7 +36,9 @@ use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
 
 use super::Exit;
-use super::common::{agrees, confirm, fail, is_interactive, log_change, now, print, user_and_node, with_store};
+use super::common::{
+    agrees, confirm, confirm_irreversible, fail, is_interactive, log_change, now, print, user_and_node, with_store,
+};
 use super::display::progress::{End, Screen, online};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
@@ -376,6 +378,7 @@ async fn begin(
                 return Err(CommandError::listing("cannot apply the configuration; nothing was changed", objections));
             }
         };
+        let confirm = if consent == Approval::Ask { confirm_irreversible } else { confirm };
         if !start.yes
             && !planned.stages.is_empty()
             && let Err(exit) = confirm(question, first.unchanged())

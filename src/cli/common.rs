@@ -156,8 +156,17 @@ pub(super) fn is_interactive() -> bool {
 /// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and
 /// returns the exit code.
 pub(super) fn confirm(question: &str, unchanged: &str) -> Result<(), Exit> {
+    confirm_or_name("--yes", question, unchanged)
+}
+
+/// As [`confirm`], for a step that cannot be undone.
+pub(super) fn confirm_irreversible(question: &str, unchanged: &str) -> Result<(), Exit> {
+    confirm_or_name("--yes --allow-irreversible", question, unchanged)
+}
+
+fn confirm_or_name(options: &str, question: &str, unchanged: &str) -> Result<(), Exit> {
     if !std::io::stdin().is_terminal() {
-        let why = "there is no terminal to ask for confirmation; use --yes";
+        let why = format!("there is no terminal to ask for confirmation; use {options}");
         return Err(fail(Exit::Usage, &format!("{unchanged}: {why}")));
     }
     if agrees(question) { Ok(()) } else { Err(fail(Exit::No, unchanged)) }

@@ -5,14 +5,13 @@
 use std::time::Duration;
 
 use crate::cli::Exit;
-use crate::cli::common::{Row, fail, log_change, print, table, user_and_node};
+use crate::cli::common::{Row, confirm_irreversible, fail, log_change, print, table, user_and_node};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::recover::held_topics::{self, HeldTopics, Reading};
 use crate::recover::procedure::Consent;
 use crate::recover::retention::restorable;
 
-use super::terminal::confirm_irreversible;
 use super::{NOT_BY_YES, RecoverArgs, UNCHANGED};
 
 const LIMIT: Duration = Duration::from_secs(60);

@@ -2,12 +2,10 @@
 //!
 //! Effects: through `common`, stdout and the terminal.
 
-use std::io::IsTerminal;
-
 use serde_json::Value;
 
 use crate::cli::Exit;
-use crate::cli::common::{confirm, fail, print, print_error, print_remark};
+use crate::cli::common::{confirm, confirm_irreversible, print, print_error, print_remark};
 use crate::config::Config;
 use crate::model::Priority;
 use crate::recover::held_topics::some_of;
@@ -90,15 +88,6 @@ impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
         self.declined = ask(&text, &left_undone(question)).err();
         self.declined.is_none()
     }
-}
-
-/// As `confirm`, for a step that `--yes` alone does not confirm.
-pub(super) fn confirm_irreversible(question: &str, unchanged: &str) -> Result<(), Exit> {
-    if !std::io::stdin().is_terminal() {
-        let why = "there is no terminal to ask for confirmation; use --yes --allow-irreversible";
-        return Err(fail(Exit::Usage, &format!("{unchanged}: {why}")));
-    }
-    confirm(question, unchanged)
 }
 
 /// The state in which a question without a yes leaves the cluster.

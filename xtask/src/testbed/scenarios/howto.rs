@@ -108,7 +108,8 @@ pub fn restore(bed: &Bed<'_>) -> Result<String> {
     let is_kraft = bed.settings.is_kraft();
     let metadata = if is_kraft { "/data/kafka/__cluster_metadata-0" } else { "/data/zookeeper/version-2" };
     bed.on_all_nodes(|node| script(node, &format!("rm -r {metadata}")))?;
-    let mut recover = "kafka-node recover --yes --from /var/backups/kafka-node/backup.tar".to_owned();
+    let mut recover =
+        "kafka-node recover --yes --allow-irreversible --from /var/backups/kafka-node/backup.tar".to_owned();
     let others = [one, bed.node(3)];
     for node in others {
         // ZooKeeper needs a majority of its servers, so they wait for the recovery.
