@@ -97,7 +97,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             .map_err(|it| it.to_string()),
         Request::Shared { life, request } => {
             let reply = fulfil(config, &store, life, request, limit).await;
-            reply.map(|reply| Reply::Shared(reply, store.brokers()))
+            reply.map(|reply| Reply::Shared(Box::new(reply), store.brokers()))
         }
         Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
         Request::Resign => match Topic::of(config).resign(limit).await {

@@ -104,7 +104,7 @@ pub enum Reply {
         is_slow: bool,
     },
     /// With the addresses of the brokers that the child has seen.
-    Shared(SharedReply, BTreeMap<i32, String>),
+    Shared(Box<SharedReply>, BTreeMap<i32, String>),
     /// How many partitions got a new leader.
     Elected(usize),
     /// The id of the new leader, if there is one.
@@ -233,7 +233,7 @@ impl Child {
         match self.ask(Request::Shared { life, request }) {
             Reply::Shared(reply, brokers) => {
                 self.remember(brokers);
-                Ok(reply)
+                Ok(*reply)
             }
             other => Err(other.failure()),
         }

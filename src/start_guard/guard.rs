@@ -214,7 +214,7 @@ fn survey(config: &Config, site: &Site, purpose: Purpose, known: Known, inquire:
     };
     let inquiry = Inquiry::Start { site: site.clone(), asks_cluster, known: known.clone(), is_forecast };
     let error = match inquire(config, inquiry) {
-        Ok(Report::Start(survey)) => return survey,
+        Ok(Report::Start(survey)) => return *survey,
         Ok(Report::Witnesses(_) | Report::Resigned) => "the reply does not fit the request".to_owned(),
         Err(error) => error,
     };

@@ -61,7 +61,7 @@ pub enum Inquiry {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Report {
-    Start(Survey),
+    Start(Box<Survey>),
     Witnesses(Vec<Testimony>),
     Resigned,
 }
@@ -117,7 +117,7 @@ pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Repo
     let answer = async move || match inquiry {
         Inquiry::Start { site, asks_cluster, known, is_forecast } => {
             let node = NodeData::read(&config, &site)?;
-            Ok(Report::Start(survey(&config, &site, node, known, asks_cluster, is_forecast).await))
+            Ok(Report::Start(Box::new(survey(&config, &site, node, known, asks_cluster, is_forecast).await)))
         }
         Inquiry::Witnesses { mut site, new, asks_running } => {
             // A disk of the broker may be gone or hang, and must not hold back the quorum member.
