@@ -7,6 +7,7 @@ use ring::rand::{SystemRandom, generate};
 
 use crate::apply::stage::Stage;
 use crate::client::kafka::bootstrap::connect;
+use crate::client::kafka::users::Mechanism;
 use crate::client::zookeeper::acls::{self, USERS};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
@@ -59,7 +60,12 @@ async fn prepare_deletion(config: &Config) -> Result<(), String> {
     }
     let password = random_password().ok_or("the system has no random numbers")?;
     let mut broker = connect(config, Deadline::after(CLUSTER_TIMEOUT)).await?;
-    broker.set_user(FIRST_USER, &password, CLUSTER_TIMEOUT).await.map_err(|error| error.to_string())
+    // Each mechanism has a map of its own.
+    for mechanism in [Mechanism::Sha256, Mechanism::Sha512] {
+        let set = broker.set_password(FIRST_USER, mechanism, &password, CLUSTER_TIMEOUT).await;
+        set.map_err(|error| error.to_string())?;
+    }
+    Ok(())
 }
 
 /// For a user that no client needs.

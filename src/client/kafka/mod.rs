@@ -31,5 +31,5 @@ pub mod settings;
 pub(crate) mod shapes;
 pub(crate) mod transactions;
 mod under_min_isr;
-mod users;
+pub(crate) mod users;
 pub(crate) mod voters;

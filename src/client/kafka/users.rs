@@ -10,8 +10,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
-use ring::digest::SHA512_OUTPUT_LEN;
-use ring::pbkdf2::{PBKDF2_HMAC_SHA512, derive};
+use ring::digest::{SHA256_OUTPUT_LEN, SHA512_OUTPUT_LEN};
+use ring::pbkdf2::{PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512, derive};
 
 use super::broker::{Api, BrokerClient, KafkaError};
 
@@ -19,8 +19,7 @@ use super::broker::{Api, BrokerClient, KafkaError};
 const DESCRIBE_USERS: Api = (ApiKey::DescribeUserScramCredentials, 0, 0);
 const ALTER_USERS: Api = (ApiKey::AlterUserScramCredentials, 0, 0);
 const CREATE_ACLS: Api = (ApiKey::CreateAcls, 1, 3);
-/// Values of `ScramMechanism`, `ResourceType`, `PatternType` and `AclPermissionType`.
-const SHA_512: i8 = 2;
+/// Values of `ResourceType`, `PatternType` and `AclPermissionType`.
 const TOPIC: i8 = 2;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
@@ -28,6 +27,13 @@ const DENY: i8 = 2;
 const CHANGES: [i8; 5] = [4, 5, 6, 7, 11];
 /// The least that Kafka accepts.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
+
+/// Kafka's `ScramMechanism`.
+#[derive(Clone, Copy)]
+pub(crate) enum Mechanism {
+    Sha256 = 1,
+    Sha512 = 2,
+}
 
 impl BrokerClient {
     /// The users that have a password of any SCRAM mechanism.
@@ -40,12 +46,27 @@ impl BrokerClient {
 
     /// Gives `user` a random `password` for SCRAM-SHA-512. With ZooKeeper only the controller accepts that.
     pub(crate) async fn set_user(&mut self, user: &str, password: &str, limit: Duration) -> Result<(), KafkaError> {
+        self.set_password(user, Mechanism::Sha512, password, limit).await
+    }
+
+    /// As [`BrokerClient::set_user`], for any mechanism.
+    pub(crate) async fn set_password(
+        &mut self,
+        user: &str,
+        mechanism: Mechanism,
+        password: &str,
+        limit: Duration,
+    ) -> Result<(), KafkaError> {
+        let (algorithm, length) = match mechanism {
+            Mechanism::Sha256 => (PBKDF2_HMAC_SHA256, SHA256_OUTPUT_LEN),
+            Mechanism::Sha512 => (PBKDF2_HMAC_SHA512, SHA512_OUTPUT_LEN),
+        };
         // No table helps against a random password, so any salt will do.
-        let (salt, mut salted) = (user.as_bytes(), [0; SHA512_OUTPUT_LEN]);
-        derive(PBKDF2_HMAC_SHA512, ITERATIONS, salt, password.as_bytes(), &mut salted);
+        let (salt, mut salted) = (user.as_bytes(), vec![0; length]);
+        derive(algorithm, ITERATIONS, salt, password.as_bytes(), &mut salted);
         let new = ScramCredentialUpsertion::default()
             .with_name(StrBytes::from_string(user.to_owned()))
-            .with_mechanism(SHA_512)
+            .with_mechanism(mechanism as i8)
             .with_iterations(ITERATIONS.get().cast_signed())
             .with_salt(Bytes::copy_from_slice(salt))
             .with_salted_password(Bytes::copy_from_slice(&salted));
