@@ -28,7 +28,7 @@ use crate::model::settings::Settings;
 use crate::model::{Release, Role, Version};
 use crate::plan::inter_broker::planned;
 use crate::plan::properties::parse;
-use crate::plan::rollback::{harms, with_options};
+use crate::plan::rollback::{Harm, harms, with_options, with_variables};
 use crate::plan::{KafkaInstall, Plan, ServiceSpec, log_times, make};
 use crate::security::file::hash;
 use crate::security::providers::provided;
@@ -153,7 +153,6 @@ impl Record {
         let is_other =
             release(configured) != self.release && !(is_upgraded && has_only_other_jars(&former, configured));
         changes.extend((is_other || release(&former) != self.release).then_some(Change::Release));
-        changes.extend(is_harmful(&former, configured, role).then_some(Change::Protection));
         may_go_back(&changes).then_some(former)
     }
 
@@ -199,23 +198,30 @@ pub(crate) fn way_back_lasts(former: &Plan, configured: &Plan, role: Role) -> bo
         && !changed.any(|key| is_relied_on(key))
 }
 
-/// Whether the `former` plan would bring back a shorter retention, a login, a super user or an open port.
-fn is_harmful(former: &Plan, configured: &Plan, role: Role) -> bool {
-    let (phase, present) = (former.config.security.phase, configured.config.security.phase);
-    if phase == present {
-        return !harms(&settings(former, role), &settings(configured, role)).is_empty();
+/// The shorter retention, login, super user or open port that the `former` plan would bring back, if there is one.
+pub(crate) fn harm(former: &Plan, configured: &Plan, role: Role) -> Option<String> {
+    // What kafka-node adds for another release is no edit of the operator.
+    let before = settings(&make(former.config.clone(), configured.facts.clone()), role);
+    let first = |present: &Plan| harms(&before, &settings(present, role)).first().map(Harm::to_string);
+    let phase = former.config.security.phase;
+    match configured.config.security.phase {
+        present if present == phase => first(configured),
+        SecurityPhase::Closed => Some("the old ports are open again".to_owned()),
+        // Before the last phase of securing the old ports admit every client, so only the operator's edits count.
+        SecurityPhase::Open | SecurityPhase::Offered | SecurityPhase::Used => {
+            match chosen_security::in_phase(&configured.config, phase) {
+                Ok(edited) => first(&make(edited, configured.facts.clone())),
+                Err(_) => first(configured),
+            }
+        }
     }
-    // Before the last phase of securing the old ports admit every client, so only the operator's edits count.
-    let in_former_phase =
-        chosen_security::in_phase(&configured.config, phase).map(|it| make(it, configured.facts.clone()));
-    present == SecurityPhase::Closed
-        || !in_former_phase.is_ok_and(|edited| harms(&settings(former, role), &settings(&edited, role)).is_empty())
 }
 
 /// The properties and options of the JVM of `role`.
 fn settings(plan: &Plan, role: Role) -> Settings {
     let of_jvm = |spec: &ServiceSpec| {
-        with_options(properties(spec).into_iter().collect(), spec.args.iter().map(|arg| arg.text.as_str()))
+        let options = spec.args.iter().map(|arg| arg.text.as_str());
+        with_variables(with_options(properties(spec).into_iter().collect(), options), &spec.environment)
     };
     plan.service(role).map(of_jvm).unwrap_or_default()
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::config::StartedWith;
 use crate::jvm::children::Children;
-use crate::jvm::former::{Record, properties, way_back_lasts};
+use crate::jvm::former::{Record, harm, properties, way_back_lasts};
 use crate::jvm::pending::compare;
 use crate::model::Role;
 use crate::plan::Plan;
@@ -16,6 +16,8 @@ pub(super) struct FormerSettings {
     configured: Arc<Plan>,
     /// The JVMs that may go back. One whose record has a failure has done so.
     former: BTreeMap<Role, (Record, Arc<Plan>)>,
+    /// The JVMs that must not, each with what its former settings would bring back.
+    harmful: BTreeMap<Role, String>,
     /// The JVMs that run with the configured settings, and were not ready yet.
     unproven: Vec<Role>,
     /// The JVMs that were adopted with other settings.
@@ -26,6 +28,7 @@ impl FormerSettings {
     /// Blocks.
     pub(super) fn load(configured: Arc<Plan>) -> FormerSettings {
         let (config, mut former) = (&configured.config, BTreeMap::new());
+        let mut harmful = BTreeMap::new();
         for role in configured.services.iter().map(|service| service.role()) {
             let Some(mut record) =
                 Record::read(&config.paths.state_dir, role).map(|it| it.or_earlier(&configured, role))
@@ -37,13 +40,17 @@ impl FormerSettings {
                 // If this fails, the configuration that failed is not tried again when it returns.
                 let _ = record.write(&config.paths.state_dir, role);
             }
-            former.extend(record.way_back(&configured, role).map(|plan| (role, (record, Arc::new(plan)))));
+            let Some(plan) = record.way_back(&configured, role) else { continue };
+            match harm(&plan, &configured, role) {
+                Some(harm) => drop(harmful.insert(role, harm)),
+                None => drop(former.insert(role, (record, Arc::new(plan)))),
+            }
         }
         // The settings of an adopted JVM are known only if they are the configured ones.
         let found = compare(&configured).unwrap_or_default();
         let unproven = found.running.iter().copied().filter(|role| !found.restarts().contains(role)).collect();
         let outdated = found.running.iter().copied().filter(|role| found.restarts().contains(role)).collect();
-        FormerSettings { configured, former, unproven, outdated }
+        FormerSettings { configured, former, harmful, unproven, outdated }
     }
 
     /// What the supervisor must know at its start.
@@ -53,7 +60,11 @@ impl FormerSettings {
             let lasts = way_back_lasts(plan, &self.configured, *role);
             Event::Former { role: *role, failure, is_on_trial: self.unproven.contains(role), lasts }
         });
-        former.chain(self.outdated.iter().map(|role| Event::Outdated { role: *role }))
+        let harmful = self.harmful.clone().into_iter().flat_map(|(role, harm)| {
+            let is_on_trial = self.unproven.contains(&role);
+            [Event::Former { role, failure: None, is_on_trial, lasts: false }, Event::FormerIsHarmful { role, harm }]
+        });
+        former.chain(harmful).chain(self.outdated.iter().map(|role| Event::Outdated { role: *role }))
     }
 
     /// The JVMs that have gone back.

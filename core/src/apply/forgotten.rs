@@ -4,6 +4,7 @@
 use crate::config::{Config, Node, pairs};
 use crate::model::settings::{Levels, Settings};
 use crate::model::{KafkaFault, Role};
+use crate::plan::deletion;
 use crate::plan::log_times::{Forgettable, forgettable, is_log_default};
 
 use super::overrides::StoredSettings;
@@ -71,5 +72,7 @@ fn remedy(node: &Node, first: &Forgettable) -> String {
     if first.time.name_in(&file).is_some_and(|name| name != key) && first.time.millis(&file).is_none() {
         return format!("write the time as {key}, because kafka-node cannot read its value, and run kafka-node apply");
     }
-    format!("restart the broker, which then gets the time as {key} too: {RESTART}")
+    let deletes = !deletion::losses(&Settings::new(), &file).is_empty();
+    let caution = if deletes { ", and deletes whatever the file's retention does not keep" } else { "" };
+    format!("restart the broker, which then gets the time as {key} too{caution}: {RESTART}")
 }

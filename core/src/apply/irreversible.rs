@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::apply::report::NodeReport;
-use crate::config::{Config, pairs};
+use crate::config::Config;
 use crate::membership::placement::Layout;
 use crate::model::settings::Settings;
 use crate::model::{BrokerId, MIB, Role, size};
@@ -62,15 +62,16 @@ pub fn losses(config: &Config, reports: &[NodeReport], seen: &ClusterFacts) -> B
         let report = reports.iter().find(|it| it.node == node.name.as_str());
         let levels = seen.settings.get(&node.broker);
         // The broker itself also knows the values of config providers.
-        let Some(running) = levels.map(|it| &it.file).or(report.and_then(|it| it.retention.as_ref())) else { continue };
+        let written = report.and_then(|it| it.retention.as_ref());
+        let Some(running) = levels.map(|it| &it.file).or(written) else { continue };
         let mut old = running.clone();
-        let mut new = Settings::from_iter(pairs(&node.properties));
+        let mut new = deletion::file_of(config, node);
         let of_cluster = levels.or(seen.settings.values().next()).map(|it| &it.cluster);
         for stored in of_cluster.into_iter().chain(levels.map(|it| &it.broker)) {
             old.extend(stored.clone());
             new.extend(stored.clone());
         }
-        for loss in deletion::losses_of_restart(&old, &new) {
+        for loss in deletion::losses_of_restart(&old, written, &new) {
             losses.entry(loss).or_default().insert(node.broker);
         }
     }
@@ -83,8 +84,8 @@ pub fn refusal_of_step(running: &Settings, files: &Config, examined: Option<&str
     if examined == Some(&files.fingerprint) || !files.this_node().roles.kafka {
         return None;
     }
-    let file = Settings::from_iter(pairs(&files.this_node().properties));
-    let loss = deletion::losses_of_restart(running, &file).into_iter().next()?;
+    let file = deletion::file_of(files, files.this_node());
+    let loss = deletion::losses_of_restart(running, Some(running), &file).into_iter().next()?;
     Some(format!(
         "with the configuration files of this node {loss}, which cannot be undone: correct the files and resume; \
          if this is intended, abort, and run kafka-node apply"

@@ -210,8 +210,8 @@ fn describe(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<
     let (options, cautions) = if makes_a_broker_forget(config, stored, hit) {
         (None, vec![FORGETS_TIMES])
     } else {
-        let (change, cautions) = change(config, stored, hit, all);
-        (Some(format!("--alter {} {change}", hit.on.options())), cautions)
+        let (options, cautions) = command(config, stored, hit, all);
+        (Some(options), cautions)
     };
     Override {
         property: hit.property.key.clone(),
@@ -233,14 +233,19 @@ fn makes_a_broker_forget(config: &Config, stored: &StoredSettings, hit: &Hit<'_>
     is_log_default(hit.key) && concerned(config, hit).any(|node| !forgotten::at_risk(node, stored).is_empty())
 }
 
-/// The option of `kafka-configs.sh` that puts the property of `hit` into effect, and its cautions.
-fn change(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<'_>]) -> (String, Vec<&'static str>) {
+/// The options of `kafka-configs.sh` that put the property of `hit` into effect, and its cautions.
+fn command(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<'_>]) -> (String, Vec<&'static str>) {
     let Hit { on, key, .. } = hit;
     // With that default the cluster never loses its last setting.
     let has_permanent = stored.keeps_min_insync && *on == Resource::Cluster;
     let may_return = !has_permanent
         && (is_retention(key) || OF_DURABILITY.contains(key))
         && concerned(config, hit).any(|node| stored.has_fault(node.broker, KafkaFault::RevivesSettings));
+    // A value for the cluster would reach the brokers whose file has another one.
+    let written = |node: &Node| hidden_by(key, &node.properties).map(|(it, unit)| (it.value.clone(), unit));
+    let files_differ = concerned(config, hit).any(|node| written(node) != written(hit.node));
+    let target =
+        if may_return && files_differ && hit.node.roles.kafka { &Resource::Broker(hit.node.broker) } else { on };
     let (change, mut cautions) = if has_permanent && *key == MIN_INSYNC {
         (format!("--add-config {key}={}", value_to_store(hit)), vec![ALL_BROKERS])
     } else if may_return {
@@ -265,7 +270,7 @@ fn change(config: &Config, stored: &StoredSettings, hit: &Hit<'_>, all: &[Hit<'_
     if OF_DURABILITY.contains(key) {
         cautions.push(CHANGES_DURABILITY);
     }
-    (change, cautions)
+    (format!("--alter {} {change}", target.options()), cautions)
 }
 
 /// The value of the property for the stored key, as a shell and `kafka-configs.sh` take it; `N` if it is unknown.

@@ -373,6 +373,7 @@ fn way_out(remedy: &Remedy, why: &Restraint) -> &'static str {
         (Remedy::TakeOut { .. }, Restraint::Budget { .. }) => {
             "; to stop this node yourself, run kafka-node can-reboot && kafka-node stop"
         }
+        (_, Restraint::Harm(_)) => "; correct the configuration, and run systemctl reload kafka-node",
         _ => "",
     }
 }

@@ -135,6 +135,9 @@ pub enum Restraint {
     StalledDisk { path: String },
     #[error("{0}")]
     Doubt(Doubt),
+    /// What the former settings would bring back.
+    #[error("with those {0}")]
+    Harm(String),
 }
 
 /// Whether other brokers can take over the partitions of this node's broker.

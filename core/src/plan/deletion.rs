@@ -5,6 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::config::{Config, Node, pairs};
 use crate::model::settings::Settings;
 use crate::model::{Span, size};
 
@@ -58,6 +59,10 @@ pub enum Loss {
         from: u64,
         to: u64,
     },
+    /// One of the two values of this key cannot be read.
+    Unknown {
+        key: String,
+    },
 }
 
 /// What a broker deletes with the `new` properties, and keeps with the `old` ones.
@@ -90,13 +95,41 @@ pub fn losses(old: &Settings, new: &Settings) -> Vec<Loss> {
     losses
 }
 
+/// The properties of `node`'s broker, with the values of `[kafka.environment]` in place of references to them.
+pub fn file_of(config: &Config, node: &Node) -> Settings {
+    let mut file = Settings::from_iter(pairs(&node.properties));
+    for value in file.values_mut() {
+        let name = value.trim().strip_prefix("${").and_then(|it| it.strip_suffix('}')?.split_once(':')).map(|it| it.1);
+        if let Some(variable) = config.kafka.environment.iter().find(|it| Some(it.key.as_str()) == name) {
+            value.clone_from(&variable.value);
+        }
+    }
+    file
+}
+
 /// As [`losses`], for a broker that runs with `running` and restarts with `file`. Only Kafka knows what a config provider
-/// supplies, so such a value counts as unchanged.
-pub fn losses_of_restart(running: &Settings, file: &Settings) -> Vec<Loss> {
-    let mut running = running.clone();
+/// supplies, so a reference counts as unchanged, unless the running broker's file is known as `written` and lacks it.
+pub fn losses_of_restart(running: &Settings, written: Option<&Settings>, file: &Settings) -> Vec<Loss> {
+    let (mut running, mut found) = (running.clone(), Vec::new());
     log_times::remove_repeated(&mut running);
-    running.extend(file.clone().into_iter().filter(|(_, value)| value.contains("${")));
-    losses(&running, file)
+    for (key, reference) in file.iter().filter(|(key, value)| is_retention(key) && value.contains("${")) {
+        if written.is_some_and(|written| written.get(key) != Some(reference)) {
+            found.push(Loss::Unknown { key: key.clone() });
+        }
+        running.insert(key.clone(), reference.clone());
+    }
+    for (key, _) in running.iter().filter(|(key, value)| is_retention(key) && value.contains("${")) {
+        if file.get(key) != running.get(key) {
+            found.push(Loss::Unknown { key: key.clone() });
+        }
+    }
+    found.extend(losses(&running, file));
+    found
+}
+
+/// Whether only Kafka can tell what this value of a key of [`is_retention`] means, or Kafka refuses it.
+pub fn is_unreadable(key: &str, value: &str) -> bool {
+    if key.ends_with(POLICY) { value.contains("${") } else { value.trim().parse::<i64>().is_err() }
 }
 
 /// The broker's default for the `key` of a topic; `None` for a local limit that is not set.
@@ -128,6 +161,7 @@ impl Loss {
             }
             Loss::Policy { .. } => !own.contains_key(POLICY),
             Loss::Offsets { .. } => false,
+            Loss::Unknown { .. } => true,
         }
     }
 
@@ -135,7 +169,11 @@ impl Loss {
     pub fn kept_bytes(&self) -> u64 {
         match self {
             Loss::Limit { key, to, .. } if key.ends_with(".bytes") => *to,
-            Loss::Limit { .. } | Loss::Compaction { .. } | Loss::Policy { .. } | Loss::Offsets { .. } => 0,
+            Loss::Limit { .. }
+            | Loss::Compaction { .. }
+            | Loss::Policy { .. }
+            | Loss::Offsets { .. }
+            | Loss::Unknown { .. } => 0,
         }
     }
 }
@@ -145,6 +183,7 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Loss::Offsets { from, to } => write!(f, "{OFFSETS} falls from {} to {}", time(*from), time(*to)),
+            Loss::Unknown { key } => write!(f, "{key} may fall, because kafka-node cannot compare its values"),
             Loss::Policy { from, to } => write!(f, "log.{POLICY} changes from {from} to {to}"),
             Loss::Compaction { key, from, to, .. } => {
                 write!(f, "log.cleaner.{key} falls from {} to {}", time(*from), time(*to))

@@ -17,7 +17,7 @@ const PROTOCOLS: &str = "listener.security.protocol.map";
 /// Not a property: the arguments of the JVM's agents, which open ports.
 const AGENTS: &str = "agents";
 /// A key with one of these parts decides who may connect, or what a client may do.
-const OF_ACCESS: [&str; 13] = [
+const OF_ACCESS: [&str; 14] = [
     "security",
     "ssl",
     "sasl",
@@ -30,15 +30,17 @@ const OF_ACCESS: [&str; 13] = [
     "admin.",
     "4lw",
     "portaddress",
+    "httphost",
     "portunification",
 ];
 /// Unless it has one of these: it then says how the JVM itself connects or is named.
-const OF_ITSELF: [&str; 6] =
-    ["keystore", "key.password", "inter.broker", "mechanism.controller", "zookeeper.ssl.", "rlmm.config."];
+const OF_ITSELF: [&str; 5] = ["keystore", "key.password", "inter.broker", "mechanism.controller", "rlmm.config."];
 /// The endings of the lists in which each item admits something.
 const LISTS: [&str; 4] = ["super.users", "sasl.enabled.mechanisms", "sasl.jaas.config", AGENTS];
 const MIN_INSYNC: &str = "min.insync.replicas";
-const UNCLEAN: &str = "unclean.leader.election.enable";
+/// Each with Kafka's default.
+const RISKY_SWITCHES: [(&str, bool); 3] =
+    [("unclean.leader.election.enable", false), ("delete.topic.enable", true), ("log.cleaner.enable", true)];
 
 /// One reason against a rollback.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,13 +50,18 @@ pub enum Harm {
     Endangers(&'static str),
     /// The former value of this key may admit a client that the present one refuses.
     Admits(String),
+    /// The former file lacks this key in milliseconds, beside a stored default for logs (`log_times`).
+    Forgets(&'static str),
 }
 
 impl fmt::Display for Harm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Harm::Deletes(loss) => write!(f, "{loss}, so Kafka deletes what it keeps now"),
-            Harm::Endangers(key) => write!(f, "{key} changes, so a failure can lose acknowledged records"),
+            Harm::Deletes(loss) => write!(f, "{loss}, so Kafka may delete what it keeps now"),
+            Harm::Endangers(key) => write!(f, "{key} changes, which protects records less"),
+            Harm::Forgets(key) => {
+                write!(f, "this release of Kafka forgets a time and uses its default, unless the file has it as {key}")
+            }
             Harm::Admits(key) => write!(f, "{key} changes, which may admit clients that are refused now"),
         }
     }
@@ -67,10 +74,20 @@ pub fn with_options<'a>(mut properties: Settings, options: impl IntoIterator<Ite
         if let Some(key) = name.strip_prefix("-D") {
             properties.insert(key.to_owned(), value.to_owned());
         } else if name.starts_with("-javaagent:") || name.starts_with("-agent") {
-            properties.entry(AGENTS.to_owned()).or_default().extend([value, " "]);
+            properties.entry(AGENTS.to_owned()).or_default().extend([value, ";"]);
         }
     }
     properties
+}
+
+/// Marks each reference to one of the JVM's `variables` with its value, so that another value counts as a change.
+pub fn with_variables(mut settings: Settings, variables: &[(String, String)]) -> Settings {
+    for value in settings.values_mut().filter(|value| value.contains("${")) {
+        for (name, content) in variables {
+            *value = value.replace(&format!(":{name}}}"), &format!(":{name}={content}}}"));
+        }
+    }
+    settings
 }
 
 /// The reasons against a return from the `present` settings of a JVM to its `former` ones.
@@ -81,19 +98,21 @@ pub fn harms(former: &Settings, present: &Settings) -> Vec<Harm> {
 /// Those of the [`harms`] that lose records.
 pub fn harms_to_records(former: &Settings, present: &Settings) -> Vec<Harm> {
     let mut harms = Vec::from_iter(deletion::losses(present, former).into_iter().map(Harm::Deletes));
-    // The value of a config provider is unknown.
-    let is_unknown =
-        |key: &&String| [former, present].iter().any(|it| it.get(*key).is_some_and(|it| it.contains("${")));
-    if changed(former, present).filter(is_unknown).any(|key| deletion::is_retention(key)) {
-        harms.push(Harm::Endangers("a retention from a config provider"));
+    // A typo in a longer retention is a reason why Kafka does not start.
+    for key in changed(former, present).filter(|key| deletion::is_retention(key)) {
+        if [former, present].iter().any(|it| it.get(key).is_some_and(|value| deletion::is_unreadable(key, value))) {
+            harms.push(Harm::Deletes(Loss::Unknown { key: key.clone() }));
+        }
     }
     let min_insync = |it: &Settings| it.get(MIN_INSYNC).and_then(|text| text.trim().parse().ok()).unwrap_or(1_u32);
     if min_insync(former) < min_insync(present) {
         harms.push(Harm::Endangers(MIN_INSYNC));
     }
-    let is_unclean = |it: &Settings| it.get(UNCLEAN).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-    if is_unclean(former) && !is_unclean(present) {
-        harms.push(Harm::Endangers(UNCLEAN));
+    for (key, default) in RISKY_SWITCHES {
+        let is_on = |it: &Settings| it.get(key).map_or(default, |text| text.trim().eq_ignore_ascii_case("true"));
+        if is_on(former) && !is_on(present) {
+            harms.push(Harm::Endangers(key));
+        }
     }
     harms
 }
@@ -128,7 +147,7 @@ fn may_admit_more(key: &str, former: &Settings, present: &Settings, listeners: &
     }
     match old {
         Some(old) if LISTS.iter().any(|ending| name.ends_with(ending)) => {
-            !items(old).is_subset(&items(new.map_or("", String::as_str)))
+            !items(&name, old).is_subset(&items(&name, new.map_or("", String::as_str)))
         }
         // These lists are empty by default. Any other key that is new may be a restriction.
         None => name != "super.users" && name != AGENTS,
@@ -146,6 +165,9 @@ fn had_no_effect(name: &str, former: &Settings, listeners: &[Listener]) -> bool 
     } else if listeners.is_empty() {
         // ZooKeeper accepts logins at each port.
         false
+    } else if name.starts_with("zookeeper.ssl.") {
+        // A broker is only a client of ZooKeeper.
+        true
     } else if name.starts_with("ssl.") {
         !has_protocol("SSL")
     } else if name.starts_with("sasl.") || name == "java.security.auth.login.config" {
@@ -155,9 +177,12 @@ fn had_no_effect(name: &str, former: &Settings, listeners: &[Listener]) -> bool 
     }
 }
 
-/// The users, mechanisms or options in a list. The login with which the JVM itself connects admits no client.
-fn items(list: &str) -> BTreeSet<&str> {
-    let items = list.split(|it: char| it.is_whitespace() || it == ',' || it == ';');
+/// The users, agents, mechanisms or options in the list `name`. The login with which the JVM itself connects admits no client.
+fn items<'a>(name: &str, list: &'a str) -> BTreeSet<&'a str> {
+    // The name in a certificate has commas and blanks, and the arguments of an agent count together.
+    let has_only_semicolons = name.ends_with("super.users") || name == AGENTS;
+    let is_separator = |it: char| it == ';' || (!has_only_semicolons && (it.is_whitespace() || it == ','));
+    let items = list.split(is_separator).map(str::trim);
     items.filter(|it| !it.is_empty() && !it.starts_with("username=") && !it.starts_with("password=")).collect()
 }
 

@@ -103,6 +103,8 @@ pub enum Event {
     /// this cause. `is_on_trial`: the adopted run has the configured settings. `lasts`: it may still go back after it
     /// was ready. Sent at the start.
     Former { role: Role, failure: Option<String>, is_on_trial: bool, lasts: bool },
+    /// Follows [`Event::Former`] if those settings would bring back what the operator has taken away (`plan::rollback`).
+    FormerIsHarmful { role: Role, harm: String },
     /// The adopted run has other settings than the configured ones. Sent at the start.
     Outdated { role: Role },
     /// Answers [`Probe::Preflight`] if the start is blocked with the configured settings, but not with the former ones.

@@ -9,13 +9,14 @@
 //! # Invariants
 //! - A start has failed if the JVM exits without a signal from outside, if only its changed settings block it, or if it
 //!   does nothing although it waits for no other node. A slow one has not, nor one that recovers its logs.
+//! - It never goes back to settings that keep less or admit more. The step then fails, and `why` names both causes.
 //! - The budget counts the attempts that the former settings failed too. One that helps costs nothing.
 
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, Cure, ExitCause, HangKind, Intervention, Moment, Notice, PreflightOutcome, Remedy, Role, RollVerb,
-    ServiceState, SignalReason, Signature, WaitReason,
+    Automatic, Cure, ExitCause, HangKind, Intervention, Moment, Notice, PreflightOutcome, Remedy, Restraint, Role,
+    RollVerb, ServiceState, SignalReason, Signature, WaitReason,
 };
 
 use super::event::Action;
@@ -36,12 +37,10 @@ pub enum Change {
     Roles,
     /// The release, its protocol, or the phase of a migration.
     Release,
-    /// The configured settings keep records longer, or admit fewer clients (`plan::rollback`).
-    Protection,
 }
 
-/// Whether a JVM may start with its former settings. The cluster or the disks may have followed most other changes,
-/// even if the JVM was never ready with them; and a protection is never taken back.
+/// Whether a JVM may start with its former settings. The cluster or the disks may have followed any change other than
+/// that of a setting, even if the JVM was never ready with it.
 pub fn may_go_back(changes: &[Change]) -> bool {
     !changes.is_empty() && changes.iter().all(|change| *change == Change::Setting)
 }
@@ -257,7 +256,10 @@ impl Supervisor {
                     let cause = cause.clone();
                     let is_down = is_held || matches!(service.state, State::Backoff { .. });
                     let budget = Intervention::GoBack(role);
-                    if let Some(why) = self.watchdog.restraint(now, Automatic::GoBack, budget, &self.out.policy) {
+                    let harm = service.harm_of_way_back.clone().map(Restraint::Harm);
+                    if let Some(why) =
+                        harm.or(self.watchdog.restraint(now, Automatic::GoBack, budget, &self.out.policy))
+                    {
                         self.watchdog.withhold(&Remedy::GoBack { role, cause }, why, &mut self.out);
                     } else if is_down && self.leaving.stop().is_none() {
                         self.out.act(Action::UseSettings { role, failure: Some(cause.clone()) });
@@ -294,7 +296,10 @@ impl Supervisor {
                 continue;
             }
             let kind = HangKind::StartStalled { since: START_STALLS_AFTER };
-            if self.watchdog.restraint(now, Automatic::GoBack, Intervention::GoBack(role), &self.out.policy).is_none() {
+            let has_no_way_back = service.can_go_back() && service.harm_of_way_back.is_some();
+            let restraint =
+                self.watchdog.restraint(now, Automatic::GoBack, Intervention::GoBack(role), &self.out.policy);
+            if restraint.is_none() && !has_no_way_back {
                 service.terminate(now, SignalReason::Health(kind), START_STALLS_AFTER / 3, &mut self.out);
             } else if service.can_go_back() {
                 service.fallback = Fallback::Wanted { cause: kind.to_string() };

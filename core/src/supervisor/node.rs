@@ -287,6 +287,7 @@ impl Supervisor {
             Event::Former { role, failure, is_on_trial, lasts } => {
                 self.handle_former(role, failure, is_on_trial, lasts)
             }
+            Event::FormerIsHarmful { role, harm } => self.jvms[role].harm_of_way_back = Some(harm),
             Event::Outdated { role } => self.jvms[role].outdated = self.jvms[role].run().map(|run| run.id),
             Event::Reboot => self.handle_reboot(now),
             Event::RestartZooKeeper => self.restart_zookeeper(now),

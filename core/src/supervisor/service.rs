@@ -151,6 +151,8 @@ pub(super) struct Service {
     pub(super) is_on_trial: bool,
     /// It may go back for a while after it was ready.
     pub(super) way_back_lasts: bool,
+    /// Why it must not go back.
+    pub(super) harm_of_way_back: Option<String>,
     /// The adopted run, if its settings are not the configured ones.
     pub(super) outdated: Option<RunId>,
     backoff: Backoff,
@@ -201,6 +203,7 @@ impl Service {
             fallback: Fallback::Impossible,
             is_on_trial: false,
             way_back_lasts: false,
+            harm_of_way_back: None,
             outdated: None,
             backoff: Backoff::default(),
         };

@@ -2,14 +2,32 @@
 //! edited since `import`.
 
 use crate::config::{Config, pairs};
-use crate::model::Role;
-use crate::model::settings::Settings;
-use crate::plan::deletion::losses_of_restart;
+use crate::model::settings::{Levels, Settings};
+use crate::model::{KafkaFault, Role};
+use crate::plan::deletion::{file_of, losses_of_restart};
+use crate::plan::log_times::{forgettable, is_log_default};
 use crate::plan::rollback::{Harm, harms_to_access, harms_to_records};
 
-/// What the broker deletes under kafka-node, and keeps with its `old` properties.
-pub fn of_takeover(old: &Settings, config: &Config) -> Vec<Harm> {
-    losses_of_restart(old, &written(config, Role::Kafka)).into_iter().map(Harm::Deletes).collect()
+/// What the broker deletes under kafka-node, and keeps now. `old` is its file, which may have been edited since its start,
+/// and `running` is what the broker reports, if it responds.
+pub fn of_takeover(old: &Settings, running: Option<&Levels>, config: &Config) -> Vec<Harm> {
+    let mut present = running.map_or(old, |levels| &levels.file).clone();
+    let mut file = file_of(config, config.this_node());
+    for stored in running.into_iter().flat_map(|levels| [&levels.cluster, &levels.broker]) {
+        present.extend(stored.clone());
+        file.extend(stored.clone());
+    }
+    losses_of_restart(&present, Some(old), &file).into_iter().map(Harm::Deletes).collect()
+}
+
+/// The times that a broker of `release` forgets at a start with its `old` properties. Unless it reports its settings as
+/// `running`, a default for logs may be stored.
+pub fn forgotten(old: &Settings, running: Option<&Levels>, release: &str, config: &Config) -> Vec<Harm> {
+    let has_default = running.is_none_or(|it| it.cluster.keys().chain(it.broker.keys()).any(|key| is_log_default(key)));
+    if !has_default || !config.uses_controllers() || !KafkaFault::ForgetsTimes.is_in(release) {
+        return Vec::new();
+    }
+    forgettable(old).iter().map(|it| Harm::Forgets(it.time.key())).collect()
 }
 
 /// What the JVM of `role` brings back with its `old` properties. `rendered` are its present ones, if this machine can

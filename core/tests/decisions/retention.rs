@@ -1,12 +1,12 @@
 //! The times of a broker's file, and what a rollback may bring back.
 
 use kafka_node_core::model::Role;
-use kafka_node_core::model::settings::Settings;
+use kafka_node_core::model::settings::{Levels, Settings};
 use kafka_node_core::plan::diff::{Started, differences};
 use kafka_node_core::plan::log_times::forgettable;
-use kafka_node_core::plan::rollback::{harms, with_options};
+use kafka_node_core::plan::rollback::{harms, with_options, with_variables};
 use kafka_node_core::plan::{ServiceSpec, make, properties};
-use kafka_node_core::takeover::irreversible::{of_takeover, of_way_back};
+use kafka_node_core::takeover::irreversible::{forgotten, of_takeover, of_way_back};
 
 use crate::builder::{THREE_NODES, facts, read};
 
@@ -101,6 +101,15 @@ fn a_rollback_brings_back_no_shorter_retention_login_super_user_or_open_port() {
         ("", "log.cleaner.min.compaction.lag.ms=60000"),
         ("", "offsets.retention.minutes=43200"),
         ("log.retention.ms=${env:OLD}", "log.retention.ms=${env:NEW}"),
+        ("log.retention.hours=240", "log.retention.hours=2160h"),
+        ("", "log.retention.ms=30d"),
+        ("", "delete.topic.enable=false"),
+        (
+            "super.users=User:CN=a,OU=ops;User:CN=a,OU=dev;User:CN=b,OU=ops",
+            "super.users=User:CN=a,OU=dev;User:CN=b,OU=ops",
+        ),
+        ("dataDir=/z|-Dzookeeper.ssl.clientAuth=want", "dataDir=/z|-Dzookeeper.ssl.clientAuth=need"),
+        ("-javaagent:/a.jar=port=8778", "-javaagent:/a.jar=port=8778,user=a,password=b"),
         ("", "min.insync.replicas=2"),
         ("unclean.leader.election.enable=true", ""),
         ("super.users=User:a;User:b", "super.users=User:a"),
@@ -165,7 +174,7 @@ fn a_takeover_and_its_way_back_name_what_an_edit_since_the_import_would_lose() {
     let old = settings("log.retention.hours=720|listeners=PLAINTEXT://10.0.0.1:9092|super.users=User:a;User:b");
     let found = |written: &str| {
         let back = of_way_back(Role::Kafka, &old, &config(written), Some(&rendered(written)));
-        [of_takeover(&old, &config(written)), back]
+        [of_takeover(&old, None, &config(written)), back]
             .map(|all| Vec::from_iter(all.iter().map(ToString::to_string)).join("; "))
     };
     assert_eq!(found("log.retention.hours=720|super.users=User:a;User:b"), ["", ""]);
@@ -174,4 +183,25 @@ fn a_takeover_and_its_way_back_name_what_an_edit_since_the_import_would_lose() {
     assert!(back.starts_with("super.users changes"), "{back}");
     let [forward, back] = found("log.retention.hours=-1|super.users=User:a;User:b");
     assert!(forward.is_empty() && back.starts_with("the retention time falls from unlimited to 30d 0h"), "{back}");
+}
+
+#[test]
+fn a_changed_variable_counts_like_the_property_that_refers_to_it() {
+    let with = |keep: &str| with_variables(settings("log.retention.ms=${env:KEEP}"), &[("KEEP".into(), keep.into())]);
+    assert_eq!([harms(&with("5"), &with("5")).len(), harms(&with("5"), &with("9")).len()], [0, 1]);
+}
+
+#[test]
+fn a_takeover_goes_by_what_the_broker_runs_and_its_way_back_by_what_is_stored() {
+    let (old, file) = (settings("log.retention.hours=24"), config("log.retention.hours=24"));
+    let running =
+        |cluster| Levels { file: settings("log.retention.hours=720"), cluster: settings(cluster), ..Levels::default() };
+    assert_eq!(of_takeover(&old, Some(&running("")), &file).len(), 1, "the old file was edited after the start");
+    assert_eq!(of_takeover(&old, Some(&running("log.retention.ms=5")), &file), []);
+
+    let kraft = read("kafkanode1", &format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n{THREE_NODES}"));
+    let forgets = |cluster, release, config| !forgotten(&old, Some(&running(cluster)), release, config).is_empty();
+    assert!(forgets("message.max.bytes=9", "3.8.0", &kraft));
+    assert!(!forgets("", "3.8.0", &kraft) && !forgets("message.max.bytes=9", "3.9.1", &kraft));
+    assert!(!forgets("message.max.bytes=9", "3.8.0", &file), "with ZooKeeper a start is no change");
 }

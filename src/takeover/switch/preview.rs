@@ -1,23 +1,27 @@
 //! What a takeover finds out before it changes anything. All checks run while the old services are still up.
 //!
-//! Effects: reads files and the status of kafka-node, runs system programs; those of `kafka-node check`.
+//! Effects: reads files and the status of kafka-node, runs system programs, asks this node's broker; those of `kafka-node check`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use crate::checks::{Finding, Weight, service_user, surroundings};
+use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::cluster::preconditions::logins::keytabs;
 use crate::cluster::preconditions::questions::ask_directly;
-use crate::cluster::store::CLUSTER_TIMEOUT;
+use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT};
 use crate::config::Config;
 use crate::diagnosis::node::{access, examine};
 use crate::jvm::former::properties;
+use crate::machine::background::block_on;
+use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Role;
+use crate::model::settings::{Levels, Resource};
 use crate::preflight::{self, Examiner, Occasion, plan_here};
 use crate::report::ask;
 use crate::takeover::import::effective;
-use crate::takeover::irreversible::{of_takeover, of_way_back};
+use crate::takeover::irreversible::{forgotten, of_takeover, of_way_back};
 use crate::takeover::procedure::Facts;
 use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::steps::UNIT;
@@ -55,20 +59,40 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
 /// What the takeover could not undo, or with `back` its way back, in sentences.
 pub(crate) fn irreversible(config: &Config, facts: &Facts, back: bool) -> Vec<String> {
     let plan = if back { plan_here(config.clone()).ok() } else { None };
+    let release = plan.as_ref().and_then(|plan| plan.facts.kafka.kafka.as_deref()).unwrap_or_default();
+    let running = reported_settings(config.clone());
     let of_service = |OldService { jvm, .. }: &OldService| {
-        let old = effective(jvm, &std::fs::read(&jvm.properties).ok()?);
-        let rendered =
-            plan.as_ref().and_then(|plan| plan.service(jvm.role)).map(|it| properties(it).into_iter().collect());
-        let harms = match jvm.role {
-            role if back => of_way_back(role, &old, config, rendered.as_ref()),
-            Role::Kafka => of_takeover(&old, config),
-            Role::Controller | Role::ZooKeeper => Vec::new(),
+        // An old service without its file does not start.
+        let old = match std::fs::read(&jvm.properties) {
+            Ok(text) => effective(jvm, &text),
+            Err(_) if back => return None,
+            Err(_) => running.as_ref()?.file.clone(),
         };
+        let spec = plan.as_ref().and_then(|plan| plan.service(jvm.role));
+        let rendered = spec.map(|spec| properties(spec).into_iter().collect());
+        let mut harms = if back { of_way_back(jvm.role, &old, config, rendered.as_ref()) } else { Vec::new() };
+        harms.extend(match jvm.role {
+            Role::Kafka if back => forgotten(&old, running.as_ref(), release, config),
+            Role::Kafka => of_takeover(&old, running.as_ref(), config),
+            Role::Controller | Role::ZooKeeper => Vec::new(),
+        });
         let file = if back { jvm.properties.display().to_string() } else { "kafka-node's configuration".to_owned() };
         Some(Vec::from_iter(harms.iter().map(|harm| format!("with {file}, {harm}"))))
     };
     let services = if back { &facts.recorded } else { &facts.running };
     services.iter().filter_map(of_service).flatten().collect()
+}
+
+/// The settings of this node's broker, if it responds. Blocks.
+fn reported_settings(config: Config) -> Option<Levels> {
+    let node = config.this_node();
+    let id = node.roles.kafka.then_some(node.broker)?;
+    let ask = async move || {
+        let (any, metadata) = quickest_metadata(&config, Some(&[]), Deadline::after(REQUEST_TIMEOUT)).await.ok()?;
+        let mut own = any.connector().client(metadata.brokers.get(&id)?.clone());
+        own.settings(&[Resource::Broker(id)], &[], REQUEST_TIMEOUT).await.ok()?.pop()
+    };
+    block_on(Deadline::after(REQUEST_TIMEOUT * 2), ask)?
 }
 
 /// Compares the running services with kafka-node's plan, and checks whether kafka-node could start in their place.

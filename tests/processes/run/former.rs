@@ -160,7 +160,9 @@ fn a_slow_start_a_kill_and_a_change_of_directory_are_no_reason_to_go_back() {
 fn a_jvm_does_not_go_back_to_settings_that_admit_more_clients() {
     let mut node = proven(220, "zookeeper.properties.superUser = 'intern'");
     restart(&mut node, FAILS);
-    node.status_with("failed", |status| says(status, "backoff"));
+    node.status_with("withheld", |status| says(status, "withheld"));
+    let (why, ..) = node.cli(&["why"]);
+    assert!(why.contains("fails is not a number") && why.contains("but with those superUser changes"), "{why}");
     assert_eq!(failures(&node), 0, "{}", node.log());
 }
 

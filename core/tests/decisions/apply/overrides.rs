@@ -272,3 +272,13 @@ fn a_retention_that_a_start_could_bring_back_is_replaced_and_not_deleted() {
         assert_eq!(it.cautions.contains(&RETURNS_IF_DELETED), change.starts_with("--add"), "{it:?}");
     }
 }
+
+#[test]
+fn the_retention_of_one_node_is_never_stored_for_all() {
+    let text = format!("kafka.properties.'log.retention.hours' = 720\n{NODES}properties.'log.retention.hours' = 24\n");
+    let stored = with_release(stored("", "", "log.retention.ms=2592000000"), "4.1.0");
+    assert!(
+        options(&only(find(&read("n1", &text), &stored)))
+            .ends_with("--entity-name 3 --add-config log.retention.ms=86400000")
+    );
+}

@@ -99,3 +99,13 @@ fn one_crash_after_the_start_is_no_reason_to_go_back() {
     driver.exited(1);
     assert!(!driver.has_gone_back());
 }
+
+#[test]
+fn settings_that_would_do_harm_are_never_started() {
+    let mut driver = Driver::with_changed_settings(false);
+    driver.tell(Event::FormerIsHarmful { role: Role::Kafka, harm: "the retention time falls".to_owned() });
+    driver.waits(95, &QuorumAnswer::Serving(QuorumRole::Follower), IDLE);
+    assert!(!driver.ends(Role::Kafka), "the next start would have the same settings");
+    driver.exited(1);
+    assert!(!driver.has_gone_back());
+}

@@ -107,9 +107,7 @@ fn a_step_of_another_command_loads_a_shorter_retention_only_from_examined_files(
         kafka_node_core::apply::irreversible::refusal_of_step(&running, &files, Some(&examined))
     };
     assert!(refusal("log.retention.ms=604800", false).is_some_and(|it| it.contains("falls from 30d 0h to 10m")));
-    for (new, is_examined) in
-        [("log.retention.ms=604800", true), ("log.retention.hours=999", false), ("log.retention.hours=${env:H}", false)]
-    {
+    for (new, is_examined) in [("log.retention.ms=604800", true), ("log.retention.hours=999", false)] {
         assert_eq!(refusal(new, is_examined), None, "{new}");
     }
 }
@@ -142,4 +140,22 @@ fn the_first_release_of_kraft_with_several_disks_removes_none() {
     });
     let refusal = plan(&case.config, &case.request, &case.known).expect_err("a refusal");
     assert!(refusal.iter().any(|it| it.code == "kafka-too-old"), "{refusal:?}");
+}
+
+#[test]
+fn a_retention_from_a_config_provider_is_compared_where_it_is_known_and_else_only_if_it_is_new() {
+    let with_variable = |running: &str, variable: &str| {
+        let mut case = case("log.retention.ms=${env:KEEP}", "log.retention.ms=${env:KEEP}");
+        case.config.kafka.environment.push(crate::builder::property("KEEP", variable, 1));
+        let levels = Levels { file: settings(running), ..Levels::default() };
+        case.known.seen.settings = (1..=3).map(|id| (BrokerId(id), levels.clone())).collect();
+        said(&case)
+    };
+    assert!(with_variable("log.retention.ms=604800000", "604800").contains("falls from 7d 0h to 10m"));
+    assert_eq!(with_variable("log.retention.ms=604800", "604800"), "");
+    assert!(
+        said(&case("log.retention.hours=1", "log.retention.hours=${file:/a:b}"))
+            .contains("log.retention.hours may fall")
+    );
+    assert_eq!(said(&case("log.retention.hours=${file:/a:b}", "log.retention.hours=${file:/a:b}")), "");
 }
