@@ -16,7 +16,7 @@ use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
 use crate::machine::deadline::Deadline;
-use crate::model::{ExitCause, Moment, PartitionId, Priority, Role, Signature};
+use crate::model::{ExitCause, Moment, Priority, Role, Signature};
 
 use super::copies::{Holdings, Tail, partition_name};
 use super::disks::{self, Inventory};
@@ -79,16 +79,19 @@ impl StartGuard {
         if let Some(verdict) = self.memory.repeated(begun).filter(|_| !candidate.is_overridden) {
             return verdict.map(explain);
         }
-        let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire);
+        let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire)
+            .with_unkept(|tail| tail.directory.as_ref().is_some_and(|directory| directory.exists()));
         self.learn(config, survey.known.clone());
         let holdings = survey.holdings.clone();
         let now = self.now();
         let mut verdict = self.memory.judge(candidate, survey, begun, now);
         if let memory::Verdict::Go(permit) = &verdict
-            && let Some(unkept) = keep_all(config, &permit.tails)
+            && let Some((unkept, error)) = keep_all(config, &permit.tails)
         {
-            let end = self.now();
-            verdict = self.memory.judge_unkept(candidate, unkept, now, end).unwrap_or(verdict);
+            let partitions = unkept.iter().map(|tail| tail.partition.clone()).collect();
+            let (known, end) = (self.known(config), self.now());
+            self.learn(config, known.with_unkept(unkept));
+            verdict = self.memory.judge_unkept(candidate, (partitions, error), now, end).unwrap_or(verdict);
         }
         let verdict = verdict.map(explain);
         if !matches!(verdict, Verdict::Go(_)) {
@@ -161,17 +164,17 @@ impl StartGuard {
     }
 }
 
-/// Copies the records that the broker will truncate. Returns the partitions for which that fails, and the last error.
-fn keep_all(config: &Config, tails: &[Tail]) -> Option<(Vec<PartitionId>, String)> {
-    let mut partitions = Vec::new();
+/// Copies the records that the broker will truncate. Returns those for which that fails, and the last error.
+fn keep_all(config: &Config, tails: &[Tail]) -> Option<(Vec<Tail>, String)> {
+    let mut unkept = Vec::new();
     let mut last_error = None;
     for tail in tails {
         if let Err(error) = keep_from_disk(tail, &config.paths.state_dir) {
-            partitions.push(tail.partition.clone());
+            unkept.push(tail.clone());
             last_error = Some(error.to_string());
         }
     }
-    Some((partitions, last_error?))
+    Some((unkept, last_error?))
 }
 
 /// This node's controller has the newest copy now, so its broker need not wait for a quorum that has. Blocks.

@@ -44,9 +44,15 @@ pub struct Known {
     has_lost_replicas: bool,
     /// From the first metadata that a survey has seen after a power cut. A JVM that only votes extends the broker's copy.
     ranks: Option<Ranks>,
+    /// The records whose copy has failed. A later survey misses them while their leader does not answer.
+    unkept: Vec<Tail>,
 }
 
 impl Known {
+    pub fn with_unkept(self, unkept: Vec<Tail>) -> Known {
+        Known { unkept, ..self }
+    }
+
     /// The broker has exited with Kafka's alarm.
     pub fn with_alarm(self) -> Known {
         Known { has_raised_alarm: true, ..self }
@@ -81,6 +87,14 @@ pub struct Survey {
 }
 
 impl Survey {
+    /// Adds the records that an earlier survey has found and nobody has copied, if their replica `is_there` still.
+    pub fn with_unkept(mut self, is_there: impl Fn(&Tail) -> bool) -> Survey {
+        let is_found = |old: &Tail| self.tails.iter().any(|new| new.partition == old.partition);
+        let missed = Vec::from_iter(self.known.unkept.iter().filter(|it| !is_found(it) && is_there(it)).cloned());
+        self.tails.extend(missed);
+        self
+    }
+
     /// Replaces a survey that has failed, which must not let an emptied broker through.
     pub fn failed(error: String, disks: Suspicion, known: Known, asks_cluster: bool) -> Survey {
         let cluster =

@@ -241,6 +241,16 @@ mod tests {
     }
 
     #[test]
+    fn records_without_a_copy_are_not_forgotten_while_their_leader_is_silent() {
+        let tail =
+            |topic: &str, offsets| Tail { partition: (topic.to_owned(), 0), broker: OWN, offsets, directory: None };
+        let known = Known::default().with_unkept(vec![tail("silent", 5..9), tail("told", 5..9), tail("moved", 5..9)]);
+        let survey = Survey { tails: vec![tail("told", 3..9)], ..Survey::of_disks(Suspicion::None, known) };
+        let tails = survey.with_unkept(|it| it.partition.0 != "moved").tails;
+        assert_eq!(tails, [tail("told", 3..9), tail("silent", 5..9)]);
+    }
+
+    #[test]
     fn a_permit_expires() {
         let mut memory = Memory::default();
         memory.remember(Permit::default(), Moment::ZERO);
