@@ -30,7 +30,7 @@ use crate::model::ObjectionCode::{FilesInvalid, MetadataDirectoryRemoved, NodeNo
 use crate::model::Role;
 use crate::model::settings::Settings;
 use crate::plan::Plan;
-use crate::plan::deletion::is_retention;
+use crate::plan::deletion::{is_retention, with_environment};
 use crate::plan::diff::{Difference, OPTION};
 use crate::plan::properties::parse;
 use crate::preflight::{self, Examiner, Occasion, Summary, plan_here};
@@ -131,10 +131,15 @@ pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
 
 /// The properties that decide what this node's broker deletes: those with which it runs, or was last ready. Blocks.
 pub(super) fn retention(loaded: &Config, running: &Running) -> Option<Settings> {
-    let last_ready =
-        || Some(pairs(&Record::read(&loaded.paths.state_dir, Role::Kafka)?.config(loaded)?.this_node().properties));
-    let properties = running.jvm(Role::Kafka).map(|broker| broker.properties.clone()).or_else(last_ready)?;
-    Some(properties.into_iter().filter(|(key, _)| is_retention(key)).collect())
+    let last_ready = Record::read(&loaded.paths.state_dir, Role::Kafka).and_then(|record| record.config(loaded));
+    let of_last_ready = || last_ready.as_ref().map(|config| pairs(&config.this_node().properties));
+    let properties = running.jvm(Role::Kafka).map(|broker| broker.properties.clone()).or_else(of_last_ready)?;
+    let written = properties.into_iter().filter(|(key, _)| is_retention(key)).collect();
+    // After a reload, `loaded` has the new variables already.
+    Some(match &last_ready {
+        Some(config) => with_environment(written, config),
+        None => written,
+    })
 }
 
 /// Reads the data with which the JVMs that are down would start.

@@ -97,7 +97,11 @@ pub fn losses(old: &Settings, new: &Settings) -> Vec<Loss> {
 
 /// The properties of `node`'s broker, with the values of `[kafka.environment]` in place of references to them.
 pub fn file_of(config: &Config, node: &Node) -> Settings {
-    let mut file = Settings::from_iter(pairs(&node.properties));
+    with_environment(Settings::from_iter(pairs(&node.properties)), config)
+}
+
+/// The properties of a broker that was started with `config`, in the form of [`file_of`].
+pub fn with_environment(mut file: Settings, config: &Config) -> Settings {
     for value in file.values_mut() {
         let name = value.trim().strip_prefix("${").and_then(|it| it.strip_suffix('}')?.split_once(':')).map(|it| it.1);
         if let Some(variable) = config.kafka.environment.iter().find(|it| Some(it.key.as_str()) == name) {
