@@ -37,6 +37,8 @@ const VARIANTS: &str = "::variants::";
 
 /// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
 const KAFKA_3_7: &str = "3.7.2";
+/// The last release that forgets a retention in hours when a log default is stored (KAFKA-17584).
+const KAFKA_3_8: &str = "3.8.0";
 /// The oldest line of releases that is supported with KRaft.
 const KAFKA_3_6: &str = "3.6.2";
 
@@ -202,7 +204,7 @@ struct Suite<'a> {
 }
 
 /// The environment variables that tell the tests where the downloads are.
-type Variables = [(&'static str, PathBuf); 12];
+type Variables = [(&'static str, PathBuf); 13];
 
 impl<'a> Suite<'a> {
     fn new(task: &'a Task) -> Self {
@@ -441,6 +443,7 @@ fn fetch_all(task: &Task) -> Result<Variables> {
         ("KAFKA_NODE_TEST_KAFKA_3_HOME", fetch::release(task, KAFKA_3)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_6_HOME", fetch::release(task, KAFKA_3_6)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_3_7_HOME", fetch::release(task, KAFKA_3_7)?.kafka_home),
+        ("KAFKA_NODE_TEST_KAFKA_3_8_HOME", fetch::release(task, KAFKA_3_8)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_4_HOME", fetch::release(task, KAFKA_4)?.kafka_home),
         ("KAFKA_NODE_TEST_KAFKA_TOOLS", fetch::test_tools(task, KAFKA_3)?),
         ("KAFKA_NODE_TEST_JAVA_8", fetch::java(task, 8)?),
