@@ -12,7 +12,7 @@ use crate::task::Task;
 use crate::{files, process};
 
 /// The commit of the last release. The first change of the program after a release also changes this line.
-const COMMIT: &str = "18489bc4e0c35fa663ec4da130d4b2b2304fece5"; // 0.6.0
+const COMMIT: &str = "d08683e45d3c9f66649efcf40870ead735e28f0e"; // 0.7.0
 
 /// The path of the program. `prepare` is called before a build, to compile the libraries of this source tree.
 pub fn last_release(task: &Task, prepare: impl FnOnce() -> Result<()>) -> Result<PathBuf> {
