@@ -22,6 +22,7 @@ mod losses;
 mod migration;
 mod network;
 mod own_topics;
+mod past;
 mod plugins;
 mod power_cuts;
 mod recovery;

@@ -17,11 +17,12 @@ use serde_json::Value;
 use self::flood::{PRODUCERS, TOPIC};
 use super::java_clients::JavaClients;
 use super::last_copy::{KAFKA_4, kraft_bed};
+use super::past::{self, Meeting, Past};
 use super::securing;
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of};
 use crate::cluster::claims::say;
-use crate::cluster::ready;
+use crate::cluster::{ready, stop_all_cleanly};
 use crate::pause::pause_between_commands;
 
 /// What the ballast leaves free. It lasts 90 s, so the warning comes before the brake, and a shorter retention frees
@@ -44,12 +45,20 @@ fn a_secured_node_brakes_its_producers_and_is_rescued_without_the_brake() {
     let bed = kraft_bed("127.0.231", 1, KAFKA_4, "combined = true\nquorum = 'dynamic'");
     securing::set_key(&bed);
     securing::create_bundles(&bed);
-    let (mut story, quotas) = begin(bed, None);
+    past::configure(&bed);
+    let mut story = start(bed, None);
+    let past = Past::create(&story.bed);
+    let quotas = begin(&story);
     the_brake_holds(&mut story, 512);
     story.assert_no_send_failed();
     story.run(1, SWITCH_OFF, "");
     a_full_cluster_is_rescued(&mut story);
+    past.note(&story.bed, "disks rescue");
     room_ends_the_brake(&story, &quotas);
+    stop_all_cleanly(&mut story.bed, &[1]);
+    story.bed.start_all();
+    past.census(&story.bed, "the brake and the rescue");
+    past.finish(&story.bed, &[Meeting::FullDisk]);
 }
 
 mod variants {
@@ -59,7 +68,8 @@ mod variants {
     #[test]
     fn nodes_with_zookeeper_brake_their_producers_and_are_rescued_without_the_brake() {
         budget::take(6, 600);
-        let (mut story, quotas) = begin(Bed::new("127.0.232", 3, JAVA_11, ""), Some("zookeeper"));
+        let mut story = start(Bed::new("127.0.232", 3, JAVA_11, ""), Some("zookeeper"));
+        let quotas = begin(&story);
         the_brake_holds(&mut story, 64);
         room_ends_the_brake(&story, &quotas);
         story.assert_no_send_failed();
@@ -73,25 +83,29 @@ mod variants {
     }
 }
 
-/// Starts the nodes and the producers, and returns the operator's quotas too. `member` is the section of a quorum
-/// member that has its own JVM. It shares the broker's disk.
-fn begin(bed: Bed, member: Option<&str>) -> (Story, String) {
+/// `member` is the section of a quorum member that has its own JVM. It shares the broker's disk.
+fn start(bed: Bed, member: Option<&str>) -> Story {
     let disks = Disks::mount(&bed, member);
     let mut story = Story { flood: flood::spawn(&bed), bed, disks, brokers: None, begun: Instant::now() };
     story.bed.start_all();
     story.brokers = Some(story.pids());
+    story
+}
+
+/// Starts the producers, and returns the operator's quotas.
+fn begin(story: &Story) -> String {
     for quota in OWN_QUOTAS {
         story.flood.ask(&format!("quota {quota}"));
     }
     let mut quotas = String::new();
     story.until("the operator has quotas", || {
         quotas = story.flood.ask("quotas");
-        quotas.split(';').count() == OWN_QUOTAS.len()
+        quotas.split(';').filter(|quota| !quota.contains("slow")).count() == OWN_QUOTAS.len()
     });
     story.until_all("the reserves exist", has_reserve);
     story.disks.add_ballast();
     story.flood.ask("start");
-    (story, quotas)
+    quotas
 }
 
 /// Follows the quota down to `kilobytes` a second. The last halvings take minutes.

@@ -7,6 +7,7 @@ use std::os::unix::fs::symlink;
 
 use serde_json::Value;
 
+use super::past::{self, Past};
 use crate::budget;
 use crate::cluster::bed::{Bed, QUICK, pid_of};
 use crate::cluster::claims::say;
@@ -44,8 +45,10 @@ fn services(bed: &Bed) -> Vec<String> {
 fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     budget::take(2, 330);
     let mut bed = bed("127.0.55", 1);
+    past::configure(&bed);
     bed.start(1);
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
+    let past = Past::create(&bed);
 
     let (planned, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--dry-run", "--soak", "0"]);
     assert!(planned && said.contains("way back from step 5 on"), "{said}");
@@ -60,6 +63,7 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     assert!(back, "{said}\n{}", bed.story(1));
     assert_eq!(services(&bed), ["kafka", "zookeeper"]);
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));
+    past.census(&bed, "the way back to ZooKeeper");
     let left = fs::read_to_string(format!("/proc/{controller}/stat")).unwrap_or_default();
     assert!(!left.contains("(java) Z"), "the controller was not reaped: {left}");
 
@@ -101,6 +105,8 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
     }
     let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.1", "--yes", "--soak", "0"]);
     assert!(done && said.contains("done: all nodes run Kafka 4.4.1"), "{said}\n{}", bed.story(1));
+    past.census(&bed, "the migration and an upgrade");
+    past.finish(&bed, &[]);
     stop_all_cleanly(&mut bed, &[1]);
     assert_nothing_left(&bed);
 }

@@ -1,7 +1,7 @@
 //! `[security] enabled` on real clusters: new ones, running ones under load, the way back, and on to Kafka 4.
 
 pub mod clients;
-mod later;
+pub mod later;
 
 use std::fs;
 use std::path::Path;

@@ -14,6 +14,7 @@ use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::{KeyValue, NewTopic};
 use kafka_node::config::REPORT_ONLY;
 
+use super::past::{self, Meeting, Past};
 use crate::budget;
 use crate::cluster::bed::Bed;
 use crate::cluster::{JAVA_17, START, assert_nothing_left, ready};
@@ -34,6 +35,9 @@ struct Machine<'a> {
 
 impl<'a> Machine<'a> {
     fn boot(bed: &'a Bed) -> Machine<'a> {
+        past::configure(bed);
+        let properties = String::from_iter(past::PROPERTIES.map(|(key, value)| format!("{key}={value}\n")));
+        fs::write(bed.node_dir(1).join("past.properties"), properties).expect("written");
         let (mut unshare, kafka_node) = (Command::new("unshare"), bed.command(1));
         unshare.args(["--mount", "--propagation=private", "--cgroup", "--pid", "--fork", "--mount-proc", "sh"]);
         unshare.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka/cluster/long/takeover/machine.sh"));
@@ -123,12 +127,13 @@ impl Drop for Machine<'_> {
 
 #[test]
 fn a_node_that_was_started_by_hand_is_taken_over_and_returns_with_its_records() {
-    budget::take(3, 70);
+    budget::take(3, 130);
     // kafka-node keeps the lock until the way back.
     let bed = Bed::new(NET, 1, JAVA_17, "[reboot]\nsettle = \"1h\"\n");
     let (mut machine, mut written) = (Machine::boot(&bed), Vec::new());
     machine.write_and_read(&mut written, "before");
     plain::commands_only_read_zookeeper(&machine);
+    let past = Past::create(&bed);
     machine.run("takeover --back --yes", 1, &["this machine has no record of a takeover"]);
 
     // The record is written after the lock is acquired, and before the first step.
@@ -151,11 +156,13 @@ fn a_node_that_was_started_by_hand_is_taken_over_and_returns_with_its_records() 
     machine.run("takeover --report-only --yes", 0, &["changes for kafka (pid ", "the takeover is complete"]);
     assert_eq!(fs::read_to_string(drop_in).expect("the drop-in"), REPORT_ONLY);
     machine.assert_side(true);
-    machine.write_and_read(&mut written, "under kafka-node");
+    past.note(&bed, "takeover");
+    past.census(&bed, "the takeover");
 
     machine.run("takeover --back --yes", 0, &[RETURNED]);
     machine.assert_side(false);
-    machine.write_and_read(&mut written, "after the way back");
+    past.census(&bed, "the way back");
+    past.finish(&bed, &[Meeting::Takeover]);
     machine.run("why", 69, &["kafka-node does not run here"]);
     drop(machine);
     assert_nothing_left(&bed);

@@ -27,7 +27,7 @@ pub fn certs(bed: &Bed) -> PathBuf {
     bed.config().with_file_name("certs")
 }
 
-fn servers(bed: &Bed, port: u16) -> Vec<String> {
+pub fn servers(bed: &Bed, port: u16) -> Vec<String> {
     let nodes = bed.load(1).expect("valid").nodes;
     nodes.iter().filter(|node| node.roles.kafka).map(|node| format!("{}:{port}", node.address)).collect()
 }

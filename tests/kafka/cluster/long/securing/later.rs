@@ -34,7 +34,7 @@ fn until_all_certificates(bed: &Bed, what: &str, fact: impl Fn(&Value) -> bool) 
 }
 
 /// Each renewal has more `days` than the last one, which tells their certificates apart.
-fn renew(bed: &Bed, days: u64) {
+pub fn renew(bed: &Bed, days: u64) {
     let pids = || Vec::from_iter(bed.nodes().map(|n| pid_of(&bed.status(n), "kafka")));
     let (before, end) = (pids(), now() + days * 24 * 3600);
     cert(bed, &format!("renew --days {days}"), "without a restart");
@@ -96,7 +96,7 @@ fn replace_lost_authority(bed: &Bed, load: Load, client: &Path) -> Load {
 }
 
 /// Gives each node a certificate of the cluster's authority that ends in `seconds`.
-fn import_short_lived(bed: &Bed, seconds: u64) {
+pub fn import_certificates(bed: &Bed, seconds: u64) {
     let pem = |name: &str| parse_x509_pem(&fs::read(certs(bed).join(name)).expect("read")).expect("PEM").1;
     let key = pem("authority/ca.key").contents;
     let key = KeyPair::from_pkcs8_der_and_sign_algo(&key.into(), &PKCS_ECDSA_P256_SHA256).expect("a key");
@@ -122,7 +122,7 @@ fn import_short_lived(bed: &Bed, seconds: u64) {
 
 fn expire_and_come_back(bed: &Bed) {
     let end = now() + 110;
-    import_short_lived(bed, 100);
+    import_certificates(bed, 100);
     until_all_certificates(bed, "serving the short certificates", |it| {
         it["expires"].as_u64() < Some(end) && it["problem"].is_null()
     });

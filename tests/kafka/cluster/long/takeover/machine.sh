@@ -33,6 +33,10 @@ log.dirs=$node/kafka-a,$node/kafka-b
 zookeeper.connect=$address:2181
 zookeeper.connection.timeout.ms=120000
 log.cleaner.enable=false
+offsets.topic.replication.factor=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+$(cat past.properties)
 END
 cat >log4j.properties <<END
 log4j.rootLogger=WARN, stdout
