@@ -19,7 +19,10 @@ mod pages;
 mod plan;
 mod recorded;
 mod signatures;
+#[path = "../support/subcommands.rs"]
+mod subcommands;
 mod tidy;
 mod units;
 mod wording;
 mod writes;
+mod writing;
