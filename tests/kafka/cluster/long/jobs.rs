@@ -102,31 +102,35 @@ fn kill_all_during(bed: &mut Bed, job: &[&str]) -> Vec<PartitionSeen> {
     run(until("the partitions", partitions))
 }
 
-#[test]
-fn both_jobs_survive_a_kill_of_all_nodes_under_load() {
-    budget::take(4, 150);
-    let mut bed = bed(NET, JAVA_17);
-    use_kraft(&bed);
-    bed.start_all();
-    let (mut written, stops) = (run(create_topic()), Arc::new(AtomicBool::new(false)));
-    let producer = std::thread::spawn({
-        let stops = stops.clone();
-        move || run(load(stops))
-    });
+mod variants {
+    use super::*;
 
-    let even = kill_all_during(&mut bed, &["balance"]);
-    assert_eq!(even.iter().filter(|it| it.replicas == [BrokerId(2)]).count(), 2, "{even:?}");
-    for it in kill_all_during(&mut bed, &["replication-factor", "2", "--all"]) {
-        let first = even.iter().find(|before| before.index == it.index).map(|before| before.replicas[0]);
-        assert_eq!((it.in_sync.len(), Some(it.replicas[0])), (2, first), "{it:?}");
+    #[test]
+    fn both_jobs_survive_a_kill_of_all_nodes_under_load() {
+        budget::take(4, 150);
+        let mut bed = bed(NET, JAVA_17);
+        use_kraft(&bed);
+        bed.start_all();
+        let (mut written, stops) = (run(create_topic()), Arc::new(AtomicBool::new(false)));
+        let producer = std::thread::spawn({
+            let stops = stops.clone();
+            move || run(load(stops))
+        });
+
+        let even = kill_all_during(&mut bed, &["balance"]);
+        assert_eq!(even.iter().filter(|it| it.replicas == [BrokerId(2)]).count(), 2, "{even:?}");
+        for it in kill_all_during(&mut bed, &["replication-factor", "2", "--all"]) {
+            let first = even.iter().find(|before| before.index == it.index).map(|before| before.replicas[0]);
+            assert_eq!((it.in_sync.len(), Some(it.replicas[0])), (2, first), "{it:?}");
+        }
+
+        stops.store(true, Ordering::Relaxed);
+        let under_load = producer.join().expect("the producer");
+        assert!(under_load.len() > 100, "{} records", under_load.len());
+        written.extend(under_load);
+        let kept: Vec<Written> =
+            (0..PARTITIONS).flat_map(|index| run(until("records", async || read(index).await))).collect();
+        written.retain(|record| !kept.contains(record));
+        assert_eq!(written, [], "acknowledged records are lost");
     }
-
-    stops.store(true, Ordering::Relaxed);
-    let under_load = producer.join().expect("the producer");
-    assert!(under_load.len() > 100, "{} records", under_load.len());
-    written.extend(under_load);
-    let kept: Vec<Written> =
-        (0..PARTITIONS).flat_map(|index| run(until("records", async || read(index).await))).collect();
-    written.retain(|record| !kept.contains(record));
-    assert_eq!(written, [], "acknowledged records are lost");
 }
