@@ -22,7 +22,7 @@ use super::securing;
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of};
 use crate::cluster::claims::say;
-use crate::cluster::{ready, stop_all_cleanly};
+use crate::cluster::ready;
 use crate::pause::pause_between_commands;
 
 /// What the ballast leaves free. It lasts 90 s, so the warning comes before the brake, and a shorter retention frees
@@ -55,7 +55,8 @@ fn a_secured_node_brakes_its_producers_and_is_rescued_without_the_brake() {
     a_full_cluster_is_rescued(&mut story);
     past.note(&story.bed, "disks rescue");
     room_ends_the_brake(&story, &quotas);
-    stop_all_cleanly(&mut story.bed, &[1]);
+    story.bed.terminate(1);
+    story.bed.ended(1, LIMIT);
     story.bed.start_all();
     past.census(&story.bed, "the brake and the rescue");
     past.finish(&story.bed, &[Meeting::FullDisk]);
