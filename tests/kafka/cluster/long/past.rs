@@ -10,7 +10,7 @@ mod subcommands;
 mod tour;
 mod upgrades;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
@@ -55,6 +55,8 @@ pub struct Past {
     clients: JavaClients,
     stored: Stored,
     is_secured: bool,
+    /// The topic `later` has records, which a stored retention of three weeks would delete.
+    has_later: Cell<bool>,
     /// Subcommands that have run, each with the pids of the brokers at its end.
     given: RefCell<Vec<(String, Vec<u32>)>>,
     /// Subcommands after which all brokers have restarted, and the census has passed.
@@ -79,6 +81,7 @@ impl Past {
             clients: JavaClients::spawn(program, bed.config().with_file_name("past.log")),
             stored: if config.uses_zookeeper() { Stored::Sizes } else { Stored::Addresses { net: net.to_owned() } },
             is_secured: config.security.enabled,
+            has_later: Cell::new(false),
             given: RefCell::default(),
             met: RefCell::default(),
         };
@@ -103,6 +106,12 @@ impl Past {
         }
         let login = fs::read_to_string(properties_of(bed, USERS[0])).expect("the user's properties");
         fs::write(properties_of(bed, "mistyped"), login.replace("password=\"", "password=\"x")).expect("written");
+    }
+
+    /// Call it when each broker has the retention of its file.
+    fn add_records_of_25_days(&self, bed: &Bed) {
+        self.expect(bed, "the longer retention", "later", "done");
+        self.has_later.set(true);
     }
 
     /// Runs a command on node `n`, which must succeed and print `wanted`.
@@ -140,6 +149,10 @@ impl Past {
         }
         for topic in ["weeks", "months", "forever", "compacted", "single"] {
             expect(&format!("records {topic}"), ALL);
+        }
+        if self.has_later.get() {
+            expect("records later", ALL);
+            expect("replicas later", "equal");
         }
         for topic in ["weeks", "months", "forever"] {
             expect(&format!("replicas {topic}"), "equal");

@@ -53,6 +53,7 @@ public class Past {
             case "settings" -> storeSettings(words[1], words[2]);
             case "fill" -> fill();
             case "expire" -> write(Map.of(), "expiring", PARTITIONS, 40, 1, 10);
+            case "later" -> write(Map.of(), "later", PARTITIONS, 25, 20, 10);
             case "bytes" -> "" + sizes(words[1]).values().stream().flatMap(List::stream).mapToLong(it -> it).sum();
             case "replicas" -> compareReplicas(words[1]);
             case "records" -> records(words[1], words.length > 2 ? words[2] : administrator);
@@ -110,7 +111,7 @@ public class Past {
     static String createTopics() throws Exception {
         Map<Integer, List<Integer>> spread = brokers > 1 ? Map.of(0, List.of(1, 2), 1, List.of(2, 1)) : Map.of(0, List.of(1), 1, List.of(1));
         List<NewTopic> topics = new ArrayList<>();
-        List.of("weeks", "orders", "expiring", "throttled").forEach(name -> topics.add(new NewTopic(name, spread)));
+        List.of("weeks", "later", "orders", "expiring", "throttled").forEach(name -> topics.add(new NewTopic(name, spread)));
         topics.add(new NewTopic("single", Map.of(0, List.of(1), 1, List.of(1))));
         topics.add(new NewTopic("months", spread).configs(Map.of("retention.ms", "" + Duration.ofDays(90).toMillis(), "max.message.bytes", "20000")));
         topics.add(new NewTopic("forever", spread).configs(Map.of("retention.ms", "-1", "min.insync.replicas", "" + brokers)));

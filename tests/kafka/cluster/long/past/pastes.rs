@@ -31,6 +31,13 @@ pub fn in_output(said: &str) -> Vec<String> {
     ends.filter(is_command).map(str::to_owned).collect()
 }
 
+/// The command within a sentence that follows these `words`, and ends with the key that it deletes.
+pub fn deletion_after(words: &str, said: &str) -> Option<String> {
+    let unwrapped = Vec::from_iter(said.split_whitespace()).join(" ");
+    let (command, rest) = unwrapped.split_once(words)?.1.split_once(" --delete-config ")?;
+    Some(format!("{command} --delete-config {}", rest.split(' ').next()?))
+}
+
 /// The commands that write in the shell blocks of the guides, for this cluster in place of kafkanode1.
 pub fn in_guides(bed: &Bed) -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

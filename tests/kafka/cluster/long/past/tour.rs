@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_node::client::connection::connector::Connector;
 use kafka_node::client::kafka::broker::KafkaErrorKind;
@@ -20,6 +20,7 @@ use crate::cluster::claims::say;
 use crate::cluster::long::securing::clients::{certs, servers};
 use crate::cluster::long::securing::{self, later};
 use crate::cluster::{JAVA_17, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
+use crate::pause::pause_between_commands;
 use crate::quorum::until;
 use crate::server_jvm::provided;
 
@@ -89,6 +90,10 @@ impl Tour {
         self.begin_and_abort_restarts();
         self.paste_from_guides();
         self.paste_from_messages();
+        self.follow_advice_about_own_retention();
+        if self.past.is_secured {
+            self.delete_user_with_super_name();
+        }
         self.census("the jobs and the pasted commands");
         self.recover_without_second_node();
         if self.past.is_secured {
@@ -237,6 +242,35 @@ impl Tour {
         let quota = pastes::in_output(advice.split(", where USER").next().expect("a text")).remove(0);
         let user = if self.past.is_secured { "kafka-node" } else { "ANONYMOUS" };
         pastes::run(bed, &format!("{} {connection}", quota.replace("USER", user)));
+    }
+
+    /// Some releases bring a broker's deleted setting back at its next start. Records of 25 days ago would then go.
+    fn follow_advice_about_own_retention(&self) {
+        const FOR_FIRST: &str = "--alter --entity-type brokers --entity-name 1";
+        let (bed, connection) = (&self.bed, pastes::connection(&self.bed));
+        pastes::run(bed, &format!("kafka-configs.sh {connection} {FOR_FIRST} --add-config {THREE_WEEKS}"));
+        let said = bed.until_printed(1, "check", FOR_FIRST);
+        let [advice] = &pastes::in_output(&said)[..] else { panic!("not one command: {said}") };
+        pastes::run(bed, advice);
+        let begun = Instant::now();
+        while say(bed, 1, &["check"]).1.contains(THREE_WEEKS) {
+            assert!(begun.elapsed() < STOP, "the advice has no effect: {advice}");
+            pause_between_commands();
+        }
+        self.past.add_records_of_25_days(bed);
+    }
+
+    /// With KRaft, the deletion of a user can take the others with it at the next start.
+    fn delete_user_with_super_name(&self) {
+        let (bed, connection) = (&self.bed, pastes::connection(&self.bed));
+        let for_admin = "--alter --entity-type users --entity-name admin";
+        pastes::run(
+            bed,
+            &format!("kafka-configs.sh {connection} {for_admin} --add-config 'SCRAM-SHA-512=[password=a]'"),
+        );
+        let said = bed.until_printed(1, "verify", "has the name of a super user");
+        let deletion = pastes::deletion_after("delete its passwords with ", &said).expect("the advice");
+        pastes::run(bed, &format!("{} {connection}", deletion.replace("NAME", "admin")));
     }
 
     /// `forever` needs both brokers, so its minimum is lowered until the second one returns.

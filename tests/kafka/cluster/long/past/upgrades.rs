@@ -1,7 +1,7 @@
 //! The cluster with a past changes its release.
 
 use super::pastes;
-use super::tour::{Release, Tour, unpack};
+use super::tour::{KAFKA_4_4, Release, Tour, unpack};
 use crate::cluster::archives;
 
 impl Tour {
@@ -35,13 +35,12 @@ impl Tour {
 
     /// `said` has the notes of the upgrade.
     fn follow_advice_and_restart(&mut self, said: &str, to: Release) {
-        let unwrapped = Vec::from_iter(said.split_whitespace()).join(" ");
-        if let Some((_, advice)) = unwrapped.split_once("or later run ") {
-            // The command ends with the key to delete.
-            let (command, rest) = advice.split_once(" --delete-config ").expect("a deletion");
-            let key = rest.split(' ').next().expect("a key");
+        // Only the step to Kafka 4 stores a default.
+        let advice = pastes::deletion_after("or later run ", said);
+        assert_eq!(advice.is_some(), to == KAFKA_4_4, "{said}");
+        if let Some(deletion) = advice {
             self.census(&format!("the upgrade to {}", to.0));
-            pastes::run(&self.bed, &format!("{command} --delete-config {key} {}", pastes::connection(&self.bed)));
+            pastes::run(&self.bed, &format!("{deletion} {}", pastes::connection(&self.bed)));
         }
         self.stop_cluster_and_start();
         self.census(&format!("the upgrade to {} and a restart", to.0));
@@ -49,7 +48,7 @@ impl Tour {
 }
 
 mod variants {
-    use super::super::tour::{Access, KAFKA_3_6, KAFKA_3_8, KAFKA_3_9, KAFKA_4_4};
+    use super::super::tour::{Access, KAFKA_3_6, KAFKA_3_8, KAFKA_3_9};
     use super::*;
     use crate::budget;
 
@@ -74,5 +73,18 @@ mod variants {
     #[test]
     fn the_past_goes_from_3_8_0_directly_to_4() {
         goes("127.0.138", KAFKA_3_8, &[KAFKA_4_4]);
+    }
+
+    #[test]
+    fn the_past_returns_from_4_to_3_8_0() {
+        budget::take(4, 200);
+        let mut tour = Tour::begin("127.0.139", KAFKA_3_8, Access::Open);
+        tour.provide(KAFKA_4_4);
+        tour.run("upgrade --to 4.4.0 --yes --soak 0 --pause-after-first", "upgrade resume");
+        tour.run("upgrade --back --yes", "is done");
+        tour.census("the way back");
+        tour.stop_cluster_and_start();
+        tour.census("the way back and a restart");
+        tour.end(&[]);
     }
 }
