@@ -17,6 +17,9 @@ pub enum KafkaFault {
     /// KAFKA-16082, 16234 and 16297, only with KRaft. After a copy between disks the controller has the wrong directory,
     /// or a crash during one takes a directory offline.
     MisplacesCopies,
+    /// KAFKA-17492. A newer broker that registers with such a controller leaves out each feature that can be off. No
+    /// controller raises those features until the broker has registered again.
+    MissesFeatures,
 }
 
 /// The first release with a fault, and the first one without it.
@@ -32,6 +35,7 @@ impl KafkaFault {
             KafkaFault::RevivesSettings => &[(&[4, 1], NOT_FIXED)],
             KafkaFault::PausesCleaning => &[(ALWAYS, &[4, 2])],
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
+            KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
         }
     }
 

@@ -87,10 +87,13 @@ pub struct Upgrade {
     /// The features that an operator has left out of that list.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub skipped_features: BTreeSet<String>,
-    /// The nodes whose broker restarts in the next stage, and keeps its release. That stage is the first one, and lets the
-    /// brokers read their times in milliseconds before the upgrade stores a default for logs.
+    /// The nodes whose broker restarts in the next stage, and keeps its release. In the first stage, that lets the brokers
+    /// read their times in milliseconds before the upgrade stores a default for logs.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarts: BTreeSet<String>,
+    /// These become the [`Upgrade::restarts`] of the stage that repeats the new release.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub later_restarts: BTreeSet<String>,
     /// For [`RollDoc::examined`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub examined: Option<String>,
@@ -315,6 +318,7 @@ impl Upgrade {
             features: Vec::new(),
             skipped_features: BTreeSet::new(),
             restarts: BTreeSet::new(),
+            later_restarts: BTreeSet::new(),
             examined: None,
             outgrown: Vec::new(),
         }
@@ -326,6 +330,21 @@ impl Upgrade {
             self.flow.stages.insert(0, Stage::Release(Release { migration: None, ..self.from.clone() }));
         }
         Upgrade { restarts: nodes, ..self }
+    }
+
+    /// The same upgrade, with a stage before the features in which the brokers of these `nodes` restart once more.
+    pub fn with_later_restarts(mut self, nodes: BTreeSet<String>) -> Upgrade {
+        let features = self.stages.iter().position(|stage| matches!(stage, Stage::Features(_)));
+        let Some(at) = features.filter(|_| !nodes.is_empty()) else { return self };
+        let Some(release) = self.stages[..at].last().cloned() else { return self.with_restarts(nodes) };
+        self.flow.stages.insert(at, release);
+        Upgrade { later_restarts: nodes, ..self }
+    }
+
+    /// Sets [`Upgrade::restarts`] after a stage has ended.
+    fn choose_restarts(&mut self) {
+        let repeats = self.done > 0 && self.stages.get(self.done) == self.stages.get(self.done - 1);
+        self.restarts = if repeats { std::mem::take(&mut self.later_restarts) } else { BTreeSet::new() };
     }
 
     /// The name of a choice in this upgrade that kafka-node 0.6.0 does not know, if there is one.
@@ -396,7 +415,7 @@ impl Upgrade {
                 next.nodes.iter_mut().filter(|it| it.node == node.as_str()).for_each(|it| it.runs = release.clone());
             }
             next.done += 1;
-            next.restarts.clear();
+            next.choose_restarts();
         }
         text.extend(self.link_plan());
         let documents = self.stages.iter().position(|stage| *stage == Stage::Documents);
@@ -589,8 +608,9 @@ impl Upgrade {
         if self.withdraws().is_some_and(|stage| self.missing(stage) > 0) {
             return self.clone();
         }
-        let mut upgrade = Upgrade { rewritten: false, is_agreed: false, restarts: BTreeSet::new(), ..self.clone() };
+        let mut upgrade = Upgrade { rewritten: false, is_agreed: false, ..self.clone() };
         upgrade.advance(at);
+        upgrade.choose_restarts();
         for step in self.own_roll(roll).iter().flat_map(|roll| &roll.steps) {
             if let (StepState::Done { .. }, Some(release)) = (&step.state, &step.release) {
                 let own = upgrade.nodes.iter_mut().filter(|progress| progress.node == step.node);

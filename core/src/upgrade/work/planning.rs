@@ -7,18 +7,21 @@ use crate::cluster::documents::presence::{OnlineNode, cannot_follow};
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::plan_pause;
 use crate::model::ObjectionCode::{FeaturesTooNew, MetadataTooOld, MigrationUnsupported, StoredSetting};
-use crate::model::{MigrationPhase, Objection, Release, Version, WorkCommand};
-use crate::plan::features::{UNREADABLE_OFFSETS, may_change, newer_than, suits, too_old_for};
+use crate::model::{KafkaFault, MigrationPhase, Objection, Release, Version, WorkCommand};
+use crate::plan::features::{METADATA, UNREADABLE_OFFSETS, lower_than, may_change, newer_than, suits, too_old_for};
 use crate::upgrade::kraft::secured;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::settings::{carry, judge};
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use crate::upgrade::stages::features::{after_migration, changes, unskippable};
+use crate::upgrade::stages::features::{FeatureChange, after_migration, changes, unskippable};
 use crate::upgrade::stages::finish::Finish;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, obstacles};
 use crate::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, return_to_bridge, target};
 use crate::workflow::setup::SetupPlan;
+
+const RESTARTS_AGAIN: &str = "the brokers restart once more before the features are raised: a controller before Kafka 3.9 \
+                              does not learn which features a new broker supports (KAFKA-17492)";
 
 /// What an operator asks for.
 #[derive(Clone, Debug, Default)]
@@ -342,18 +345,37 @@ fn change_of_release(
     if !restarts.is_empty() {
         notes.push(judge::restarts_first(&restarts));
     }
+    let mut later_restarts = BTreeSet::new();
+    if may_lack_features(&runs, features, &raised) {
+        later_restarts.extend(known.settings.iter().flat_map(|it| it.brokers.values()).map(|it| it.node.clone()));
+    }
+    if !later_restarts.is_empty() {
+        notes.push(RESTARTS_AGAIN.to_owned());
+    }
     let target = target(to, &runs);
     let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
         Some(from) if from.migration == target.migration => from.clone(),
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
     };
-    let mut upgrade = Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds).with_restarts(restarts);
+    let mut upgrade = Upgrade::plan(to, nodes(answers), raises_features, request.soak_seconds)
+        .with_restarts(restarts)
+        .with_later_restarts(later_restarts);
     if raises_features {
         upgrade.features = raised;
         upgrade.skipped_features.clone_from(&request.skipped_features);
     }
     Ok(Planned { upgrade: upgrade.with_links(answers), notes })
+}
+
+/// Whether a broker may register, or has registered, without a feature that is `raised` from the cluster's `levels`.
+fn may_lack_features(runs: &[Release], levels: &BTreeMap<String, i16>, raised: &[FeatureChange]) -> bool {
+    // After an aborted upgrade, only the old level shows which controller there was.
+    let has_old_level = !lower_than(levels, "3.9").is_empty();
+    let meets_old_controller = |runs: &Release| {
+        KafkaFault::MissesFeatures.is_in(&runs.kafka) || has_old_level && Version::of(&runs.kafka).is_kafka_4_or_later()
+    };
+    runs.len() > 1 && runs.iter().any(meets_old_controller) && raised.iter().any(|it| it.name != METADATA)
 }
 
 /// The upgrade from ZooKeeper to a release without it, if every node can run that release and the one in between.

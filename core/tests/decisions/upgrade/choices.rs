@@ -368,3 +368,28 @@ fn a_broker_that_would_forget_its_retention_restarts_before_a_default_is_stored(
 
     assert!(carries(&started(&request, &with_hours("3.8.1")).expect("a plan")));
 }
+
+#[test]
+fn brokers_that_meet_a_controller_before_3_9_restart_once_more_before_the_features() {
+    let from = |release: &str, level| {
+        let mut known = with_hours(release);
+        known.features = Some([("metadata.version".to_owned(), level)].into());
+        started(&usual(), &known).expect("a plan")
+    };
+    let upgrade = from("3.8.1", 20);
+    assert!(
+        upgrade.plan_text().contains(" 2. restart each node with Kafka 4.4.0: 1 restart"),
+        "{}",
+        upgrade.plan_text()
+    );
+    let roll = NODES.iter().fold(first_roll(&upgrade), |roll, node| after_step(&roll, node, &StepResult::Done));
+    let upgrade = upgrade.complete(Some(&roll), "");
+    let roll = first_roll(&upgrade);
+    let steps = Vec::from_iter(roll.steps.iter().map(|it| (it.node.as_str(), it.release.is_some(), it.services.len())));
+    assert_eq!(steps, [("n2", false, 1)]);
+    assert!(upgrade.complete(Some(&after_step(&roll, "n2", &StepResult::Done)), "").restarts.is_empty());
+
+    let after_an_abort = from("4.4.0", 20);
+    assert_eq!((after_an_abort.stages.len(), after_an_abort.restarts.len()), (2, 1));
+    assert_eq!([from("3.9.1", 20), from("4.4.0", 21)].map(|it| it.stages.len()), [2, 1]);
+}
