@@ -44,7 +44,7 @@ pub(super) fn of(config: &Config, hold: &Hold, metadata: Option<&Path>) -> Findi
         Danger::Unkept { partitions, error } => replicas_lost(
             Weight::Refuse,
             &format!(
-                "the broker would truncate acknowledged records of {}, which their leader lacks, and kafka-node cannot \
+                "the broker would truncate acknowledged records of {}, which their leader lacked, and kafka-node cannot \
                  copy them to {}: {error}",
                 named(partitions),
                 config.paths.state_dir.join("kept").display()

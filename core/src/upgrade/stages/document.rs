@@ -40,7 +40,7 @@ const WHAT: &str = "the upgrade";
 /// The format version of an unfinished upgrade with a choice that kafka-node 0.6.0 would drop with its next write.
 const FORMAT_WITH_CHOICE: u64 = 2;
 /// The format version while the upgrade has [`Upgrade::restarts`]. A node that dropped them would store a default that
-/// makes those brokers delete records.
+/// makes those brokers delete records. Without [`Upgrade::later_restarts`], the last stage would never end.
 const LATEST_FORMAT: u64 = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -155,7 +155,7 @@ impl Procedure for UpgradeDoc {
 
     fn render(&self) -> String {
         match &self.upgrade {
-            Some(upgrade) if !upgrade.restarts.is_empty() && !upgrade.is_over(None) => {
+            Some(upgrade) if upgrade.has_extra_restarts() && !upgrade.is_over(None) => {
                 json::render_as(LATEST_FORMAT, self)
             }
             Some(upgrade) if upgrade.latest_choice().is_some() && !upgrade.is_over(None) => {
@@ -339,6 +339,10 @@ impl Upgrade {
         let Some(release) = self.stages[..at].last().cloned() else { return self.with_restarts(nodes) };
         self.flow.stages.insert(at, release);
         Upgrade { later_restarts: nodes, ..self }
+    }
+
+    fn has_extra_restarts(&self) -> bool {
+        !self.restarts.is_empty() || !self.later_restarts.is_empty()
     }
 
     /// Sets [`Upgrade::restarts`] after a stage has ended.

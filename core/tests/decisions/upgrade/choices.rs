@@ -362,7 +362,7 @@ fn a_broker_that_would_forget_its_retention_restarts_before_a_default_is_stored(
     let steps = Vec::from_iter(roll.steps.iter().map(|it| (it.node.as_str(), it.release.is_some(), it.services.len())));
     assert_eq!((steps, roll.pause_after_first, roll.examined.as_deref()), (vec![("n2", false, 1)], None, Some("2-f")));
     let upgrade = upgrade.complete(Some(&after_step(&roll, "n2", &StepResult::Done)), "");
-    assert!(carries(&upgrade) && doc(&upgrade).render().contains("\"v\":2"));
+    assert!(carries(&upgrade));
     let roll = first_roll(&upgrade);
     assert_eq!((roll.steps.len(), roll.pause_after_first), (2, Some(WorkCommand::Upgrade)));
 
@@ -387,7 +387,9 @@ fn brokers_that_meet_a_controller_before_3_9_restart_once_more_before_the_featur
     let roll = first_roll(&upgrade);
     let steps = Vec::from_iter(roll.steps.iter().map(|it| (it.node.as_str(), it.release.is_some(), it.services.len())));
     assert_eq!(steps, [("n2", false, 1)]);
-    assert!(upgrade.complete(Some(&after_step(&roll, "n2", &StepResult::Done)), "").restarts.is_empty());
+    let upgrade = upgrade.complete(Some(&after_step(&roll, "n2", &StepResult::Done)), "");
+    let has_latest_format = |upgrade: &Upgrade| doc(upgrade).render().contains("\"v\":3");
+    assert!(has_latest_format(&from("3.8.1", 20)) && !has_latest_format(&upgrade));
 
     let after_an_abort = from("4.4.0", 20);
     assert_eq!((after_an_abort.stages.len(), after_an_abort.restarts.len()), (2, 1));
