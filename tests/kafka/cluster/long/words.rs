@@ -25,10 +25,12 @@ fn all_views_tell_of_a_new_cluster_and_of_a_neighbour_that_has_stopped() {
     let (_, said) = say(&bed, 1, &["status", "--cluster"]);
     expect("a node that has stopped is not stopping", !said.contains("stopping"), &said);
     let is_behind = |status: &serde_json::Value| status["figures"]["partitions"]["under_replicated"].as_u64() > Some(0);
-    let status = bed.until(1, "under-replicated partitions", START, is_behind);
+    bed.until(1, "under-replicated partitions", START, is_behind);
+    // The supervisor reads the partitions and the other nodes at different times.
+    let names_it =
+        |status: &serde_json::Value| status["assessment"]["headline"].to_string().contains("not healthy: kafkanode3");
+    bed.until(1, "the status names the neighbour", START, names_it);
     let (is_ready, said) = say(&bed, 1, &["why"]);
     expect("why begins with the neighbour", is_ready && said.starts_with("kafkanode3:"), &said);
-    let headline = status["assessment"]["headline"].to_string();
-    expect("the status names the neighbour", headline.contains("not healthy: kafkanode3"), &headline);
     assert!(false_words.is_empty(), "{}", false_words.join("\n"));
 }

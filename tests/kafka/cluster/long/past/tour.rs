@@ -189,6 +189,9 @@ impl Tour {
     }
 
     fn run_jobs(&self) {
+        // Kafka places its own topics at random, which can leave nothing to balance.
+        let crowd = "--create --topic crowded --replica-assignment 1,1,1,1,1,1,1,1";
+        pastes::run(&self.bed, &format!("kafka-topics.sh {} {crowd}", pastes::connection(&self.bed)));
         self.run("apply balance --yes", "the job is done");
         self.run("apply replication-factor 2 --all --yes", "the job is done");
         self.past.expect(&self.bed, "the jobs", "replicas single", "equal");
