@@ -498,9 +498,10 @@ async fn status(config: &Config, store: &Store, json: bool) -> Exit {
     };
     let roll = roll.as_ref();
     let mut lines = [change.lines(roll, &now()), stage_lines(store, change.flow.roll_in_progress(roll)).await].concat();
-    if !change.interrupted_drains(roll).is_empty() {
+    let drained = change.interrupted_drains(roll);
+    if !drained.is_empty() {
         let releases = overrides::releases(config, REQUEST_TIMEOUT).await;
-        lines.extend(paused_cleaning::warning(config, &change.interrupted_drains(roll), &releases));
+        lines.extend(paused_cleaning::warning(config, &drained, &releases));
     }
     let awaited = change.flow.own_roll(roll).and_then(RollDoc::awaited);
     let mut document = json_with(ApplyDoc { survey: None, ..doc.clone() }.render(), awaited);

@@ -41,9 +41,10 @@ impl FormerSettings {
                 let _ = record.write(&config.paths.state_dir, role);
             }
             let Some(plan) = record.way_back(&configured, role) else { continue };
-            match harm(&plan, &configured, role) {
-                Some(harm) => drop(harmful.insert(role, harm)),
-                None => drop(former.insert(role, (record, Arc::new(plan)))),
+            if let Some(harm) = harm(&plan, &configured, role) {
+                harmful.insert(role, harm);
+            } else {
+                former.insert(role, (record, Arc::new(plan)));
             }
         }
         // The settings of an adopted JVM are known only if they are the configured ones.

@@ -69,7 +69,8 @@ pub enum Loss {
 pub fn losses(old: &Settings, new: &Settings) -> Vec<Loss> {
     let policy =
         |settings: &Settings| settings.get("log.cleanup.policy").map_or("delete".to_owned(), |it| it.replace(' ', ""));
-    let (old_policy, new_policy) = (policy(old), policy(new));
+    let old_policy = policy(old);
+    let new_policy = policy(new);
     let mut losses = Vec::new();
     for key in LIMITS {
         // Without a local limit the total one applies.
@@ -114,7 +115,8 @@ pub fn with_environment(mut file: Settings, config: &Config) -> Settings {
 /// As [`losses`], for a broker that runs with `running` and restarts with `file`. Only Kafka knows what a config provider
 /// supplies, so a reference counts as unchanged, unless the running broker's file is known as `written` and lacks it.
 pub fn losses_of_restart(running: &Settings, written: Option<&Settings>, file: &Settings) -> Vec<Loss> {
-    let (mut running, mut found) = (running.clone(), Vec::new());
+    let mut found = Vec::new();
+    let mut running = running.clone();
     log_times::remove_repeated(&mut running);
     for (key, reference) in file.iter().filter(|(key, value)| is_retention(key) && value.contains("${")) {
         if written.is_some_and(|written| written.get(key) != Some(reference)) {
@@ -142,7 +144,9 @@ pub(crate) fn limit(settings: &Settings, key: &str) -> Option<u64> {
     match key {
         "retention.ms" => RETENTION.names.iter().find_map(|(key, unit)| number(settings, key, *unit)).or(Some(WEEK)),
         "retention.bytes" => number(settings, &name, 1).or(Some(UNLIMITED)),
-        _ => number(settings, &name, 1).filter(|_| settings.get(&name).is_some_and(|value| value.trim() != "-2")),
+        // That value of a local limit stands for the total one.
+        _ if settings.get(&name)?.trim() == "-2" => None,
+        _ => number(settings, &name, 1),
     }
 }
 

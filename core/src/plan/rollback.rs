@@ -119,7 +119,8 @@ pub fn harms_to_records(former: &Settings, present: &Settings) -> Vec<Harm> {
 
 /// Those of the [`harms`] that let clients in.
 pub fn harms_to_access(former: &Settings, present: &Settings) -> Vec<Harm> {
-    let (before, now) = (listeners(former), listeners(present));
+    let before = listeners(former);
+    let now = listeners(present);
     let reopens = before.iter().any(|old| !now.iter().any(|new| new.covers(old)));
     let keys = changed(former, present).filter(|key| may_admit_more(key, former, present, &before));
     reopens.then(|| LISTENERS.to_owned()).into_iter().chain(keys.cloned()).map(Harm::Admits).collect()
@@ -133,7 +134,8 @@ fn changed<'a>(former: &'a Settings, present: &'a Settings) -> impl Iterator<Ite
 /// `listeners` are the former ones.
 fn may_admit_more(key: &str, former: &Settings, present: &Settings, listeners: &[Listener]) -> bool {
     let name = key.to_ascii_lowercase();
-    let (old, new) = (former.get(key), present.get(key));
+    let old = former.get(key);
+    let new = present.get(key);
     // A port that has only moved admits the same clients.
     if name.ends_with("port") {
         return old.is_some() && new.is_none();

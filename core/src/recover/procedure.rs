@@ -291,7 +291,8 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
         let mut due = Vec::new();
         let mut without_room = Vec::new();
         for case in agreed {
-            let (mut has_failed, mut lacks_room) = (false, false);
+            let mut has_failed = false;
+            let mut lacks_room = false;
             for fork in &case.forks {
                 let kept = self.site.keep(&case.partition.id, fork).await;
                 has_failed |= matches!(kept, Err(NotKept::Failed(_)));

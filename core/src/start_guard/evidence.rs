@@ -87,7 +87,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Adds the records that an earlier survey has found and nobody has copied, if their replica `is_there` still.
+    /// Adds the tails whose copy has failed before. `is_there` tells whether the replica of a tail still exists.
     pub fn with_unkept(mut self, is_there: impl Fn(&Tail) -> bool) -> Survey {
         let is_found = |old: &Tail| self.tails.iter().any(|new| new.partition == old.partition);
         let missed = Vec::from_iter(self.known.unkept.iter().filter(|it| !is_found(it) && is_there(it)).cloned());
@@ -255,7 +255,9 @@ impl<S: Sources> Surveyor<'_, S> {
             // A broker that has never registered leaves its checkpoint files too.
             self.found.suspect(Suspicion::Blank);
         }
-        if let Some(expected) = own.expected.as_ref().filter(|_| self.is_cut) {
+        if self.is_cut
+            && let Some(expected) = &own.expected
+        {
             self.found.fresher = self.ranks(expected).preferred(own.holdings.behind_since.is_some());
         }
     }

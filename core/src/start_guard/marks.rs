@@ -126,8 +126,8 @@ impl Ranks {
 
     /// The brokers that should lead first if the metadata cannot be read. `is_behind`: by its mark.
     pub(super) fn preferred(&self, is_behind: bool) -> BTreeSet<BrokerId> {
-        let level = self.level.iter().filter(|_| is_behind);
-        self.ahead.iter().chain(level).copied().filter(|other| !self.lags(*other)).collect()
+        let fuller = if is_behind { &self.ahead | &self.level } else { self.ahead.clone() };
+        &fuller - &self.lagging
     }
 
     pub(super) fn is_ahead(&self, other: BrokerId) -> bool {
@@ -208,7 +208,8 @@ mod tests {
 
     fn unclean(replicas: &[i32], in_sync: &[i32]) -> PartitionState {
         let ids = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
-        let (replicas, in_sync) = (ids(replicas), ids(in_sync));
+        let replicas = ids(replicas);
+        let in_sync = ids(in_sync);
         let leader = in_sync.first().copied();
         PartitionState { replicas, leader, in_sync, elects_unclean: true, ..PartitionState::default() }
     }

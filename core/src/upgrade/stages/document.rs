@@ -334,8 +334,10 @@ impl Upgrade {
 
     /// The same upgrade, with a stage before the features in which the brokers of these `nodes` restart once more.
     pub fn with_later_restarts(mut self, nodes: BTreeSet<String>) -> Upgrade {
-        let features = self.stages.iter().position(|stage| matches!(stage, Stage::Features(_)));
-        let Some(at) = features.filter(|_| !nodes.is_empty()) else { return self };
+        if nodes.is_empty() {
+            return self;
+        }
+        let Some(at) = self.stages.iter().position(|stage| matches!(stage, Stage::Features(_))) else { return self };
         let Some(release) = self.stages[..at].last().cloned() else { return self.with_restarts(nodes) };
         self.flow.stages.insert(at, release);
         Upgrade { later_restarts: nodes, ..self }

@@ -115,9 +115,8 @@ fn a_replica_that_has_left_the_isr_wins_no_unclean_election_while_another_one_wa
     }
 }
 
-#[test]
-fn a_broker_that_is_behind_wins_an_unclean_election_if_no_fuller_one_returns() {
-    let mut schedule = with_unclean_elections(Kind::separate(Release::Kraft3));
+/// The first broker is behind, and is the only one that returns from a power cut.
+fn serves_alone_after_its_wait(mut schedule: Schedule) -> World {
     schedule.cluster.voters = 1;
     let mut world = running(schedule, 0);
     age_marks(&mut world, &[25 * SEC]);
@@ -125,6 +124,12 @@ fn a_broker_that_is_behind_wins_an_unclean_election_if_no_fuller_one_returns() {
     world.go(&[Dies(1), Dies(2)]);
     let held = held_times(&mut world);
     assert!(held[0].abs_diff(to_time(PATIENCE)) <= 2 * SEC && world.serves(0), "{held:?}; {world}");
+    world
+}
+
+#[test]
+fn a_broker_that_is_behind_wins_an_unclean_election_if_no_fuller_one_returns() {
+    serves_alone_after_its_wait(with_unclean_elections(Kind::separate(Release::Kraft3)));
 }
 
 #[test]
@@ -169,14 +174,7 @@ fn brokers_that_are_all_behind_do_not_wait_for_each_other() {
 
 #[test]
 fn a_broker_that_is_behind_starts_if_the_others_do_not_return() {
-    let mut schedule = two_topics(ZOOKEEPER);
-    schedule.cluster.voters = 1;
-    let mut world = running(schedule, 0);
-    age_marks(&mut world, &[25 * SEC]);
-    world.go(&[0, 1, 2].map(|node| Down(node, Halt::PowerCut, OUTAGE)));
-    world.go(&[Dies(1), Dies(2)]);
-    let held = held_times(&mut world);
-    assert!(held[0].abs_diff(to_time(PATIENCE)) <= 2 * SEC && world.serves(0), "{held:?}; {world}");
+    let mut world = serves_alone_after_its_wait(two_topics(ZOOKEEPER));
     heal_unaided(&mut world);
 }
 
