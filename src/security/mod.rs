@@ -4,6 +4,8 @@
 pub(crate) mod access;
 pub(crate) mod bundles;
 pub(crate) mod chain;
+
+pub mod cluster_key;
 mod der;
 pub(crate) mod file;
 pub(crate) mod issuer_rule;
