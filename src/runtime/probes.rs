@@ -123,7 +123,7 @@ impl Probes {
             machines: others.map(|node| (node.name.clone(), machine(node))).collect(),
             to_zookeeper,
             identity: NodeIdentity::here(config, life).map(Arc::new),
-            session: Arc::new(ZooKeeperSession::of(config.with_zookeeper().unwrap_or(config))),
+            session: Arc::new(ZooKeeperSession::of_supervisor(config.with_zookeeper().unwrap_or(config))),
             topic: topic_of(config),
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),

@@ -45,6 +45,7 @@ pub(super) async fn own_partitions(
     let partitions = match session.registration(config.this_node().broker, limit / 2).await {
         RegistrationOutcome::NoAccess(error) => Err(ClusterView::Unreadable { error, is_denied: true }),
         RegistrationOutcome::Unreadable(error) => Err(ClusterView::Unreadable { error, is_denied: false }),
+        RegistrationOutcome::Absent if session.lacks_chroot() => Ok(Assigned::default()),
         RegistrationOutcome::Absent | RegistrationOutcome::Held { .. } => {
             let read_if_permitted = |client: Client| async move {
                 // A new broker has no registration whose ACL could show that.

@@ -57,6 +57,10 @@ pub struct ZooKeeperSession {
     tls: Option<(Connector, OnceCell<Tunnels>)>,
     /// The znode that contains all others (chroot); empty if there is none.
     chroot: String,
+    /// Only a supervisor creates a missing chroot. For a command, that is more likely a typing error.
+    creates_chroot: bool,
+    /// The last attempt to open a session found no chroot.
+    lacks_chroot: AtomicBool,
     /// Locked while a session is opened, but not during requests.
     client: Mutex<Option<OpenSession>>,
     /// The JAAS file of the broker, which has the login for ZooKeeper.
@@ -173,13 +177,21 @@ impl ZooKeeperSession {
         }
     }
 
+    /// As [`ZooKeeperSession::of`], but it creates the chroot. Kafka does that only when its first broker starts, and a
+    /// supervisor needs its znodes earlier.
+    pub fn of_supervisor(config: &Config) -> ZooKeeperSession {
+        ZooKeeperSession { creates_chroot: true, ..ZooKeeperSession::of(config) }
+    }
+
     fn with(servers: Vec<String>, chroot: String) -> ZooKeeperSession {
-        let [logged_in, is_locked_out, moved, moving] = [const { AtomicBool::new(false) }; 4];
+        let [lacks_chroot, logged_in, is_locked_out, moved, moving] = [const { AtomicBool::new(false) }; 5];
         let client = Mutex::default();
         ZooKeeperSession {
             servers,
             tls: None,
             chroot,
+            creates_chroot: false,
+            lacks_chroot,
             client,
             jaas_file: None,
             has_acls: false,
@@ -203,6 +215,11 @@ impl ZooKeeperSession {
 
     pub(crate) fn is_logged_in(&self) -> bool {
         self.logged_in.load(Ordering::Relaxed)
+    }
+
+    /// Whether the last request failed because the chroot does not exist. Before a start, that means a new cluster.
+    pub(crate) fn lacks_chroot(&self) -> bool {
+        self.lacks_chroot.load(Ordering::Relaxed)
     }
 
     /// The login in the section `Client` of the broker's JAAS file. A server without SASL ignores it.
@@ -250,6 +267,7 @@ impl ZooKeeperSession {
         match self.ask(limit, read).await {
             Ok(outcome) => outcome,
             Err(ZooKeeperError::NoNode) => RegistrationOutcome::Absent,
+            Err(_) if self.lacks_chroot() => RegistrationOutcome::Absent,
             Err(ZooKeeperError::NotSent(error)) if self.is_locked_out.load(Ordering::Relaxed) => {
                 RegistrationOutcome::NoAccess(error)
             }
@@ -309,6 +327,7 @@ impl ZooKeeperSession {
         match self.ask(limit, |client| async move { Ok(client.list_children("/brokers/topics").await?) }).await {
             Ok(topics) => Ok(!topics.is_empty()),
             Err(ZooKeeperError::NoNode) => Ok(false),
+            Err(_) if self.lacks_chroot() => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -391,6 +410,7 @@ impl ZooKeeperSession {
             }
         }
         *session = None;
+        self.lacks_chroot.store(false, Ordering::Relaxed);
         let (mut refusal, login) = (String::new(), self.login().await);
         self.logged_in.store(login.is_some(), Ordering::Relaxed);
         self.is_locked_out.store(false, Ordering::Relaxed);
@@ -428,13 +448,19 @@ impl ZooKeeperSession {
         Err(ZooKeeperError::NotSent(handshake.unwrap_or(refusal)))
     }
 
-    /// A client that uses the chroot as its root. Kafka creates that znode when its first broker starts for the first
-    /// time, but a supervisor may connect earlier.
+    /// A client that uses the chroot as its root.
     async fn below_chroot(&self, client: Client) -> Result<Client, ZooKeeperError> {
         if self.chroot.is_empty() {
             return Ok(client);
         }
         if client.check_stat(&self.chroot).await?.is_none() {
+            if !self.creates_chroot {
+                self.lacks_chroot.store(true, Ordering::Relaxed);
+                return Err(ZooKeeperError::NotSent(format!(
+                    "the chroot {} does not exist; correct [zookeeper] connect, or start a node if the cluster is new",
+                    self.chroot
+                )));
+            }
             client.mkdir(&self.chroot, &PERSISTENT).await?;
         }
         client

@@ -74,6 +74,10 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
             if let Ok(documents) = read {
                 return Ok(documents);
             }
+            // A new cluster has had no upgrade.
+            if matches!(&store, Store::ZooKeeper(session) if session.lacks_chroot()) {
+                return Ok(Default::default());
+            }
         }
         Err(())
     };

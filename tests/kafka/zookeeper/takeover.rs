@@ -1,12 +1,16 @@
-//! The topics of a cluster with Kerberos before its takeover, when kafka-node can log in to no broker.
+//! The look at a cluster before its takeover: with Kerberos, when kafka-node can log in to no broker, and with a typing
+//! error in the chroot.
 
 use std::time::Duration;
 
+use kafka_node::client::zookeeper::session::ZooKeeperSession;
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::config;
+use kafka_node::model::{BrokerId, RegistrationOutcome};
+use kafka_node::upgrade::work::recall;
 use zookeeper_client::{Acls, CreateMode};
 
-use super::ensemble::Room;
+use super::ensemble::{LIMIT, Room};
 
 #[tokio::test]
 async fn min_insync_replicas_is_read_from_zookeeper_in_the_order_of_kafka() {
@@ -49,4 +53,25 @@ async fn min_insync_replicas_is_read_from_zookeeper_in_the_order_of_kafka() {
     assert_eq!(seen().await, (vec![1, 4], vec![]));
     set("brokers/2", "many").await;
     assert_eq!(seen().await.1.len(), 1);
+}
+
+#[tokio::test]
+async fn a_missing_chroot_is_named_and_only_a_supervisor_creates_it() {
+    let room = Room::new("typo").await;
+    let node = "[[node]]\nname = 'n1'\nid = 1\naddress = '127.0.50.9'\nroles = ['kafka']\n";
+    let text = format!("zookeeper.connect = '{}/kafak/prod'\n{node}", room.connect_string());
+    let config = config::read(&[("a".to_owned(), &text)], Some("n1"), &[]).expect("valid");
+    let unread = read_snapshot(&config, LIMIT).await.unread;
+    assert!(unread.iter().any(|text| text.contains("the chroot /typo/kafak/prod does not exist")), "{unread:?}");
+
+    // What precedes the first start finds a new cluster, and does not wait for the chroot.
+    let session = ZooKeeperSession::of(&config);
+    assert_eq!(session.registration(BrokerId(1), LIMIT).await, RegistrationOutcome::Absent);
+    assert_eq!(session.has_topics(LIMIT).await, Ok(false));
+    let recalled = tokio::time::timeout(LIMIT, recall::from_cluster(&config, LIMIT * 3)).await;
+    assert_eq!(recalled, Ok(None));
+    assert_eq!(room.hand.check_stat("/kafak").await, Ok(None));
+
+    assert_eq!(ZooKeeperSession::of_supervisor(&config).brokers(LIMIT).await, Ok(Vec::new()));
+    assert_eq!(session.brokers(LIMIT).await, Ok(Vec::new()), "the chroot exists now");
 }
