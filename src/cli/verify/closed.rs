@@ -165,7 +165,7 @@ impl Verifier<'_> {
 
     async fn own_topics(&mut self) {
         let Some(via) = self.local_broker().filter(|_| denies_others(self.config)) else { return };
-        let denial = format!("ACL deny write on prefixed topic {TOPIC} for User:* from *");
+        let denial = format!("ACL deny all on prefixed topic {TOPIC} for User:* from *");
         let result = self.retry(PATIENCE, async |this| {
             let limit = this.call_limit();
             let acls = this.brokers[via].client.acls(limit).await.map_err(|error| Failure::Temporary(error.to_string()))?;
@@ -173,7 +173,7 @@ impl Verifier<'_> {
             acls.iter().flatten().any(|(name, _)| *name == denial).then_some(()).ok_or(Failure::Temporary(why.to_owned()))
         });
         let result = result.await;
-        self.check("own-topics", &format!("only super users can change {TOPIC}"), result);
+        self.check("own-topics", &format!("only super users can see or change {TOPIC}"), result);
     }
 
     async fn znodes(&mut self) {

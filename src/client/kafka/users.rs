@@ -23,8 +23,8 @@ const CREATE_ACLS: Api = (ApiKey::CreateAcls, 1, 3);
 const TOPIC: i8 = 2;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
-/// Write, Create, Delete, Alter and AlterConfigs of `AclOperation`.
-const CHANGES: [i8; 5] = [4, 5, 6, 7, 11];
+/// Of `AclOperation`. Denying only Read would make a subscription to `.*` fail; without Describe it does not match.
+const ALL: i8 = 2;
 /// The least that Kafka accepts.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 
@@ -75,19 +75,17 @@ impl BrokerClient {
         answer.results.iter().try_for_each(|it| self.check_code(ALTER_USERS, it.error_code, it.error_message.as_ref()))
     }
 
-    /// Denies all but the super users each change of the topics whose names begin with `prefix`. Kafka stores an ACL once.
-    pub(crate) async fn deny_changes(&mut self, prefix: &'static str, limit: Duration) -> Result<(), KafkaError> {
-        let denial = |operation| {
-            AclCreation::default()
-                .with_resource_type(TOPIC)
-                .with_resource_name(StrBytes::from_static_str(prefix))
-                .with_resource_pattern_type(PREFIXED)
-                .with_principal(StrBytes::from_static_str("User:*"))
-                .with_host(StrBytes::from_static_str("*"))
-                .with_operation(operation)
-                .with_permission_type(DENY)
-        };
-        let request = api::CreateAclsRequest::default().with_creations(CHANGES.map(denial).into());
+    /// Hides the topics whose names begin with `prefix` from all but the super users. Kafka stores an ACL once.
+    pub(crate) async fn deny_all(&mut self, prefix: &'static str, limit: Duration) -> Result<(), KafkaError> {
+        let denial = AclCreation::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(StrBytes::from_static_str(prefix))
+            .with_resource_pattern_type(PREFIXED)
+            .with_principal(StrBytes::from_static_str("User:*"))
+            .with_host(StrBytes::from_static_str("*"))
+            .with_operation(ALL)
+            .with_permission_type(DENY);
+        let request = api::CreateAclsRequest::default().with_creations(vec![denial]);
         let answer: api::CreateAclsResponse = self.call(CREATE_ACLS, limit, &request).await?;
         answer.results.iter().try_for_each(|it| self.check_code(CREATE_ACLS, it.error_code, it.error_message.as_ref()))
     }

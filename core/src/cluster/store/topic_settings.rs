@@ -90,8 +90,8 @@ pub fn trusts_presence_topic(config: &Config) -> bool {
     !properties.any(|it| it.key == "allow.everyone.if.no.acl.found" && it.value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Whether kafka-node denies everybody else each change of its topics. An ACL for all topics, as mirroring tools get it,
-/// would let a client stop the cluster. Only the nodes' own user is certainly a super user.
+/// Whether kafka-node hides its topics from everybody else. An ACL for all topics, as mirroring tools get it, would let
+/// a client read and change the shared documents. Only the nodes' own user is certainly a super user.
 pub fn denies_others(config: &Config) -> bool {
     let is_secured = config.security.phase == SecurityPhase::Closed && config.kafka.client.properties_file.is_none();
     is_secured && matches!(config.kind, ClusterKind::Kraft { .. })

@@ -67,9 +67,9 @@ async fn create(client: &mut BrokerClient, topic: NewTopic<'_>, deadline: Deadli
 pub(super) async fn maintain(leaders: &Leaders<'_>, mode: ActionMode) -> Result<Duration, KafkaError> {
     let (config, deadline, mut client) = (&leaders.route.config, leaders.deadline, leaders.any());
     if denies_others(config) && mode == ActionMode::Reports {
-        deeds::would_act(Automatic::MaintainTopics, format!("deny all other users each change of {TOPIC}"));
+        deeds::would_act(Automatic::MaintainTopics, format!("deny all other users access to {TOPIC}"));
     } else if denies_others(config) {
-        match client.deny_changes(TOPIC, deadline.left()).await {
+        match client.deny_all(TOPIC, deadline.left()).await {
             Err(error) if error.is_refusal() => tracing::warn!("cannot protect the topic {TOPIC}: {error}"),
             denied => denied?,
         }

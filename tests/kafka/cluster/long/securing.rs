@@ -151,6 +151,7 @@ fn a_combined_node_with_a_dynamic_quorum_is_secured_under_load() {
     let mut bed = kraft_bed("127.0.192", 1, KAFKA_4, "combined = true\nquorum = 'dynamic'\n[reboot]\nsettle = '1s'");
     secure(&mut bed, |_, _| {}).0.has_lost_nothing();
     assert!(std::net::TcpStream::connect("127.0.192.1:9093").is_err());
+    clients::mirror_sees_no_own_topic(&bed);
     fs::write(bed.config().with_file_name("conf.d/undo.toml"), "security.enabled = false").expect("a drop-in");
     run(&bed, "apply --yes", false, "does not open it again");
 }

@@ -75,6 +75,22 @@ pub fn allow(bed: &Bed, name: &str) {
     tool(&format!("kafka.admin.AclCommand {} --add --allow-principal User:{name} {rights}", as_admin(bed)));
 }
 
+/// A pattern matches only the topics that the broker lists for its user.
+pub fn mirror_sees_no_own_topic(bed: &Bed) {
+    let properties = create_user(bed, "mirror");
+    let rights = "--operation All --topic *";
+    tool(&format!("kafka.admin.AclCommand {} --add --allow-principal User:mirror {rights}", as_admin(bed)));
+    let is_hidden = || {
+        let jars = ["3_HOME", "TOOLS"].map(|name| provided(&format!("KAFKA_NODE_TEST_KAFKA_{name}")) + "/libs/*");
+        let mut list = java();
+        list.args(["-cp", &jars.join(":"), "org.apache.kafka.tools.TopicCommand", "--list", "--bootstrap-server"]);
+        let output = list.arg(&servers(bed, 9094)[0]).arg("--command-config").arg(&properties).output().expect("Java");
+        let listed = String::from_utf8_lossy(&output.stdout);
+        listed.lines().any(|topic| topic == "t") && !listed.contains("__kafka_node")
+    };
+    bed.until(1, "listing the topic t, but none of its own", START, |_| is_hidden());
+}
+
 #[tokio::main(flavor = "current_thread")]
 pub async fn create_topic(bed: &Bed) {
     let (replicas, in_sync) = if bed.nodes().count() > 1 { (3, "2") } else { (1, "1") };
