@@ -20,7 +20,7 @@ use crate::setup::{report_only_drop_in, write_report_only};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::procedure::{Problem, Takeover};
 use crate::takeover::reporting::Reporting;
-use crate::takeover::switch::preview::{Preview, facts, irreversible, preview};
+use crate::takeover::switch::preview::{Preview, facts, irreversible, preview, readers};
 use crate::takeover::switch::site::{Node, Operator, denials};
 
 use super::Exit;
@@ -47,6 +47,9 @@ pub(super) struct TakeoverArgs {
     /// With --yes: also go on if the other side's file has a shorter retention, or admits more clients
     #[arg(long)]
     allow_irreversible: bool,
+    /// Go on although a consumer group reads every topic, and so may get kafka-node's own records
+    #[arg(long, conflicts_with = "back")]
+    allow_readers: bool,
 }
 
 /// `file` is the main file of the configuration.
@@ -78,6 +81,11 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
                 Exit::No,
                 "nothing was changed, because kafka-node would not be able to start: first fix the problems above",
             );
+        }
+        if !args.allow_readers
+            && let Some(refusal) = readers(config).refusal()
+        {
+            return fail(Exit::No, &format!("nothing was changed: {refusal}"));
         }
     }
     let losses = irreversible(config, &facts, args.back);

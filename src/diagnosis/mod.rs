@@ -8,7 +8,7 @@ pub(crate) mod cluster;
 pub mod node;
 pub(crate) mod overrides;
 mod racks;
-mod readers;
+pub(crate) mod readers;
 mod secrets;
 pub(crate) mod standstill;
 pub(crate) mod supervision;

@@ -1,7 +1,7 @@
 //! Finds the consumer groups that read kafka-node's own topics. A subscription to `.*` leaves out only the topics that
 //! Kafka itself marks as internal, and a sink of Kafka Connect fails at the first record that it cannot convert.
 //!
-//! Only `check` asks, because it lists all groups. What cannot be read is no alarm.
+//! Only `check` and `takeover` ask, because that lists all groups. What cannot be read is no alarm.
 //!
 //! Effects: queries the brokers.
 
@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::checks::{Finding, Weight};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::quickest_metadata;
+use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::group_topics::GroupTopics;
 use crate::cluster::store::topic_settings::{OTHER_TOPICS, PRESENCE_TOPIC, TOPIC};
 use crate::config::Config;
@@ -30,14 +31,28 @@ pub(super) async fn findings(config: &Config, limit: Duration) -> Vec<Finding> {
     let Ok((client, metadata)) = quickest_metadata(config, Some(&OWN), deadline).await else { return Vec::new() };
     let indexes = |name: &String| metadata.topics[name].partitions.iter().map(|it| it.index).collect();
     let topics = Vec::from_iter(metadata.topics.keys().map(|name| (name.clone(), indexes(name))));
-    let requests = metadata.brokers.values().filter(|_| !topics.is_empty()).map(|address| {
-        let (mut client, topics) = (client.connector().client(address.clone()), topics.clone());
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let groups = groups(&client, metadata.brokers.values(), &topics, deadline).await;
+    let tool = tool(config, &client, "kafka-consumer-groups.sh");
+    groups.iter().filter_map(|group| finding(group, &tool)).take(MOST).collect()
+}
+
+/// The consumer groups of these brokers by name, with their offsets for the partitions of `topics`.
+pub(crate) async fn groups(
+    client: &BrokerClient,
+    brokers: impl Iterator<Item = &String>,
+    topics: &[(String, Vec<i32>)],
+    deadline: Deadline,
+) -> Vec<GroupTopics> {
+    let requests = brokers.map(|address| {
+        let (mut client, topics) = (client.connector().client(address.clone()), topics.to_vec());
         async move { client.group_topics(&topics, deadline).await }
     });
     let mut groups = Vec::from_iter(in_parallel(requests).await.into_iter().flatten().flatten());
     groups.sort_by(|one, other| one.group.cmp(&other.group));
-    let tool = tool(config, &client, "kafka-consumer-groups.sh");
-    groups.iter().filter_map(|group| finding(group, &tool)).take(MOST).collect()
+    groups
 }
 
 /// The members show what a group reads now. Its offsets stay for days after a correction, so they count only while no

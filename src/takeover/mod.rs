@@ -9,4 +9,4 @@ pub mod running;
 pub mod switch;
 mod tree;
 
-pub use kafka_node_core::takeover::{command, irreversible, procedure, reporting, service, steps};
+pub use kafka_node_core::takeover::{command, irreversible, procedure, readers, reporting, service, steps};

@@ -5,6 +5,7 @@ pub mod command;
 pub mod import;
 pub mod irreversible;
 pub mod procedure;
+pub mod readers;
 pub mod reporting;
 pub mod service;
 pub mod steps;

@@ -16,6 +16,7 @@ use super::import::{as_property, is_same, known};
 use super::service::Jvm;
 
 pub use act::old_services;
+pub use preview::readers;
 
 /// Lists what changes for a service under kafka-node, one line for each change: its user, its limit of open files, its
 /// options and its properties. `properties` is the content of the old properties file. Jars and the options of the

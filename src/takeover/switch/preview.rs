@@ -1,6 +1,6 @@
 //! What a takeover finds out before it changes anything. All checks run while the old services are still up.
 //!
-//! Effects: reads files and the status of kafka-node, runs system programs, asks this node's broker; those of `kafka-node check`.
+//! Effects: reads files and the status of kafka-node, runs system programs, asks the brokers; those of `kafka-node check`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -11,6 +11,7 @@ use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT};
 use crate::config::Config;
 use crate::diagnosis::node::{access, examine};
+use crate::diagnosis::readers::groups;
 use crate::jvm::former::properties;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
@@ -23,6 +24,7 @@ use crate::report::ask;
 use crate::takeover::import::effective;
 use crate::takeover::irreversible::{forgotten, of_takeover, of_way_back};
 use crate::takeover::procedure::Facts;
+use crate::takeover::readers::Readers;
 use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::steps::UNIT;
 
@@ -81,6 +83,24 @@ pub(crate) fn irreversible(config: &Config, facts: &Facts, back: bool) -> Vec<St
     };
     let services = if back { &facts.recorded } else { &facts.running };
     services.iter().filter_map(of_service).flatten().collect()
+}
+
+/// The consumer groups that run, if kafka-node will create topics beside them. What cannot be read is left out. Blocks.
+pub fn readers(config: &Config) -> Readers {
+    if !config.uses_controllers() {
+        return Readers::default();
+    }
+    let config = config.clone();
+    let ask = async move || {
+        let deadline = Deadline::after(CLUSTER_TIMEOUT);
+        let (client, metadata) = quickest_metadata(&config, None, deadline).await.ok()?;
+        let groups = groups(&client, metadata.brokers.values(), &[], deadline).await;
+        Some(Readers {
+            topics: metadata.topics.into_keys().collect(),
+            groups: groups.into_iter().map(|it| (it.group, it.assigned)).collect(),
+        })
+    };
+    block_on(Deadline::after(CLUSTER_TIMEOUT * 2), ask).flatten().unwrap_or_default()
 }
 
 /// The settings of this node's broker, if it responds. Blocks.

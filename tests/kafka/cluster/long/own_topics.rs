@@ -1,10 +1,12 @@
 //! A mirror and a quota meet the topic `__kafka_node`. `plugins` has a policy and a clean-up job.
 
 use std::fs;
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::KeyValue;
+use kafka_node::takeover::switch::readers;
 
 use crate::budget;
 use crate::cluster::bed::Bed;
@@ -59,6 +61,25 @@ fn a_mirrored_order_to_stop_does_not_stop_another_cluster() {
     let output = java().args(["-cp", &jars]).args(consumer.split(' ')).output().expect("Java");
     assert!(output.status.success(), "{output:?}");
     new.until_printed(1, "check", "own-topic-read: the consumer group mirror has read __kafka_node");
+
+    // A takeover sees only the groups that run.
+    let refusal = || readers(&new.load(1).expect("valid")).refusal();
+    Topic::create(new_net, "orders", 1, 1, &[]);
+    assert_eq!(refusal(), None);
+    let sink = consumer.replace("mirror", "sink").replace("--max-messages 1 ", "");
+    let sink = java().args(["-cp", &jars]).args(sink.split(' ')).stdout(Stdio::null()).spawn();
+    let _sink = Consumer(sink.expect("Java"));
+    let is_named = || refusal().is_some_and(|it| it.starts_with("the consumer group sink reads every topic"));
+    new.until(1, "a reason to refuse a takeover", START, |_| is_named());
+}
+
+struct Consumer(Child);
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// The record with the order, from the disk of a broker that has stopped.
