@@ -1,9 +1,11 @@
 //! `kafka-node backup`: writes this node's metadata and configuration to one file.
 //!
-//! Effects: that file, or stdout.
+//! Effects: that file, or stdout and its mode.
 
-use std::fs;
+use std::fs::{self, File, Permissions};
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -18,6 +20,9 @@ use crate::recover::waits::has_quorum_for_backup;
 
 use super::Exit;
 use super::common::{block_on, fail, print_or_log, print_remark};
+
+/// A backup has passwords and keys.
+const MODE: u32 = 0o600;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct BackupArgs {
@@ -40,9 +45,7 @@ pub(super) fn backup(config: &Config, args: &BackupArgs) -> Exit {
             Err(error) => return fail(Exit::No, &format!("no backup was written: {error}")),
         };
         let written = match to_stdout {
-            true => {
-                io::stdout().write_all(&made.bytes).and_then(|()| io::stdout().flush()).map_err(|it| it.to_string())
-            }
+            true => send(&made.bytes),
             false => replace(&args.file, &made),
         };
         if let Err(error) = written {
@@ -57,6 +60,19 @@ pub(super) fn backup(config: &Config, args: &BackupArgs) -> Exit {
         }
         if made.left_out.is_empty() { Exit::Yes } else { Exit::No }
     })
+}
+
+/// Writes to stdout. If the shell has redirected that to a file, the file first gets the mode of a backup.
+fn send(bytes: &[u8]) -> Result<(), String> {
+    let failed = |error: io::Error| error.to_string();
+    let mut out = File::from(io::stdout().as_fd().try_clone_to_owned().map_err(failed)?);
+    let present = out.metadata().map_err(failed)?;
+    if present.is_file() && present.permissions().mode() & 0o077 != 0 {
+        out.set_permissions(Permissions::from_mode(MODE)).map_err(|error| {
+            format!("other users can read the file, and its mode cannot be changed ({error}); run umask 077 first")
+        })?;
+    }
+    out.write_all(bytes).map_err(failed)
 }
 
 fn replace(path: &Path, made: &Backup) -> Result<(), String> {
@@ -76,7 +92,7 @@ fn replace(path: &Path, made: &Backup) -> Result<(), String> {
         }
         Ok(_) | Err(_) => {}
     }
-    write_whole(path, &made.bytes, 0o600, Durability::PowerCut).map_err(|error| format!("{}: {error}", path.display()))
+    write_whole(path, &made.bytes, MODE, Durability::PowerCut).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn summary(made: &Backup) -> String {

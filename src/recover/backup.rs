@@ -18,6 +18,7 @@ use tar::{Archive, Builder, Header};
 use crate::config::Config;
 use crate::machine::clock::unix_seconds;
 use crate::model::{MIB, NodeName, Role, size};
+use crate::security::bundles::CLIENTS;
 
 use super::copy::{self, Files};
 use super::disks;
@@ -186,7 +187,8 @@ fn add_files(path: &Path, depth: usize, found: &mut BTreeSet<PathBuf>) {
         let has_dots = path.components().any(|part| part == std::path::Component::ParentDir);
         found.extend(if has_dots { fs::canonicalize(path) } else { std::path::absolute(path) });
     } else if depth > 0 {
-        for entry in fs::read_dir(path).into_iter().flatten().flatten() {
+        // No node needs the passwords of the applications, and replacing the cluster's secrets does not change them.
+        for entry in fs::read_dir(path).into_iter().flatten().flatten().filter(|it| it.file_name() != CLIENTS) {
             add_files(&entry.path(), depth - 1, found);
         }
     }

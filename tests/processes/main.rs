@@ -2,6 +2,7 @@
 //! tests need nothing but cargo and openssl.
 
 mod adoption;
+mod backup;
 mod cert;
 mod cli;
 mod disks;

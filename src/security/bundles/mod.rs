@@ -49,7 +49,7 @@ const CA_KEY: &str = "ca.key";
 const SECRETS: &str = "secrets.json";
 const ADMIN: &str = "admin.properties";
 /// No host name has such a character.
-const CLIENTS: &str = "_clients";
+pub(crate) const CLIENTS: &str = "_clients";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 /// In seconds.
 const DAY: u32 = 24 * 3600;
