@@ -83,12 +83,7 @@ jobs:
           persist-credentials: false
       - name: Let root use the runner's clone
         run: git config --system safe.directory "$GITHUB_WORKSPACE"
-      # Compiled first, so that the build scripts of its libraries do not get the key.
-      - run: cargo build --locked --package xtask
-      - name: Build the packages, and sign them if the repository has a key
-        env:
-          KAFKA_NODE_SIGNING_KEY: ${{ secrets.KAFKA_NODE_SIGNING_KEY }}
-          KAFKA_NODE_SIGNING_PASSPHRASE: ${{ secrets.KAFKA_NODE_SIGNING_PASSPHRASE }}
+      - name: Build the packages
         run: |
           cargo xtask rpm --install-tools --out target/packages
           cargo xtask deb --install-tools --out target/packages
@@ -96,13 +91,61 @@ jobs:
           cargo xtask deb --install-tools --out target/packages --arch aarch64
       - uses: actions/upload-artifact@v4
         with:
-          name: packages
+          name: unsigned
           path: target/packages
+          if-no-files-found: error
+
+  # Apart from the packages, so that the build scripts of their libraries cannot change the program that gets the key.
+  signer:
+    if: github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: cargo build --locked --package xtask
+      - uses: actions/upload-artifact@v4
+        with:
+          name: signer
+          path: target/debug/xtask
+          if-no-files-found: error
+
+  # The only job with the key. It compiles nothing: a build script could read the key in /proc.
+  sign:
+    needs: [packages, signer]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container: debian:bookworm
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends gpg gpg-agent rpm
+      - uses: actions/download-artifact@v4
+        with:
+          name: unsigned
+          path: packages
+      - uses: actions/download-artifact@v4
+        with:
+          name: signer
+          path: signer
+      - name: Sign the packages, if the repository has a key
+        env:
+          KAFKA_NODE_SIGNING_KEY: ${{ secrets.KAFKA_NODE_SIGNING_KEY }}
+          KAFKA_NODE_SIGNING_PASSPHRASE: ${{ secrets.KAFKA_NODE_SIGNING_PASSPHRASE }}
+        run: |
+          if [ -n "$KAFKA_NODE_SIGNING_KEY$KAFKA_NODE_SIGNING_PASSPHRASE" ]; then
+            chmod +x signer/xtask
+            signer/xtask sign packages
+          fi
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: packages
           if-no-files-found: error
 
   # A job of its own, so that no code of the build can sign in the name of the workflow.
   attest:
-    needs: packages
+    needs: sign
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -56,6 +56,11 @@ enum Command {
     /// Build the package for Debian 11, Ubuntu 20.04 and later, and print what it requires; signs the checksums with
     /// the key in KAFKA_NODE_SIGNING_KEY
     Deb(PackageArgs),
+    /// Sign the packages that rpm and deb have built, with the key in KAFKA_NODE_SIGNING_KEY
+    Sign {
+        /// Their --out
+        dir: std::path::PathBuf,
+    },
     /// Check the licences and sources of the libraries, and GitHub's workflows
     Policy,
     /// Look for known vulnerabilities in the libraries (needs the internet)
@@ -86,6 +91,7 @@ impl Command {
     fn installs(&self) -> Installs {
         match self {
             Command::Rpm(args) | Command::Deb(args) if !args.install_tools => Installs::Nothing,
+            Command::Sign { .. } => Installs::Nothing,
             _ => Installs::WhatIsMissing,
         }
     }
@@ -111,6 +117,7 @@ fn run(command: &Command) -> Result<()> {
         Command::Soak(options) => soak::run(task, options),
         Command::Rpm(args) => package::command(task, Family::Rpm, &args.options),
         Command::Deb(args) => package::command(task, Family::Deb, &args.options),
+        Command::Sign { dir } => package::sign_command(task, dir),
         Command::Policy => policy::check(task),
         Command::Advisories => policy::advisories(task),
         Command::OldestRust(options) => oldest_rust::run(task, options),

@@ -1,6 +1,6 @@
 //! `cargo xtask rpm` and `cargo xtask deb`: build a package with a binary that runs on glibc 2.17, and print its path,
-//! size and requirements. With a key in the environment they sign. The step `package` of the tests does the same with a
-//! debug binary and a throwaway key.
+//! size and requirements. With a key in the environment they sign; `cargo xtask sign` does that afterwards, and builds
+//! nothing. The step `package` of the tests does the same with a debug binary and a throwaway key.
 
 mod arch;
 pub mod centos;
@@ -54,9 +54,40 @@ pub struct Options {
     pub quick: bool,
 }
 
-/// The commands `rpm` and `deb`. Only they use the key in the environment, so it never signs the package of a test.
+/// The commands `rpm` and `deb`. Only commands use the key in the environment, so it never signs the package of a test.
 pub fn command(task: &Task, family: Family, options: &Options) -> Result<()> {
     make(task, family, options, Secret::from_environment()?.as_ref()).map(drop)
+}
+
+/// The command `sign`.
+pub fn sign_command(task: &Task, out: &Path) -> Result<()> {
+    let secret = Secret::from_environment()?.with_context(|| format!("{} is not set", signing::KEY))?;
+    sign(task, out, &secret)
+}
+
+/// Signs the RPMs and the checksums that a build has left in `out`.
+fn sign(task: &Task, out: &Path, secret: &Secret) -> Result<()> {
+    let sums = checksums(out)?;
+    ensure!(!sums.is_empty(), "{} has no package", out.display());
+    ensure!(
+        files::read(out.join(SUMS))? == sums,
+        "the packages in {} differ from its {SUMS}: build them again, into an empty directory",
+        out.display()
+    );
+    let mut rpms = files::entries(out)?;
+    rpms.retain(|path| path.extension().is_some_and(|it| it == "rpm"));
+    let mut needed = vec![GPG, GPG_AGENT];
+    needed.extend((!rpms.is_empty()).then_some(RPMSIGN));
+    fetch::programs(task, &needed, "to sign the packages")?;
+    let signer = Signer::new(secret)?;
+    for rpm in &rpms {
+        signer.sign_rpm(rpm).with_context(|| format!("sign {}", rpm.display()))?;
+        // If the next one fails, the same command can continue.
+        files::write(out.join(SUMS), checksums(out)?)?;
+    }
+    signer.sign_sums(out).with_context(|| format!("sign {SUMS}"))?;
+    task.print(format!("sign: {SUMS} and each RPM are signed with the key {}", signer.fingerprint));
+    Ok(())
 }
 
 /// Makes an unsigned package for another task, and returns its path.
@@ -126,7 +157,7 @@ fn make(task: &Task, family: Family, options: &Options, secret: Option<&Secret>)
     task.print(match (fingerprint, family) {
         (Some(key), Family::Rpm) => format!("{name}: the package and {SUMS} are signed with the key {key}"),
         (Some(key), Family::Deb) => format!("{name}: {SUMS} is signed with the key {key}"),
-        (None, _) => format!("{name}: unsigned; `cargo xtask {name}` signs if {} is set", signing::KEY),
+        (None, _) => format!("{name}: unsigned; `cargo xtask sign` signs with the key in {}", signing::KEY),
     });
     let requires = process::output(Command::new(requirements[0]).args(&requirements[1..]).arg(&package))?;
     println!("requires:");
@@ -143,12 +174,20 @@ pub fn rehearse(task: &Task, binary: &Path) -> Result<String> {
     files::remove(&out)?;
     fetch::programs(task, &[GPG, GPG_AGENT], "to make a throwaway key")?;
     let secret = rehearsal::throwaway_key()?;
-    let checked = |family| {
-        let package = make(task, family, &options, Some(&secret))?;
-        check_contents(task, family, &package, |program| Command::new(program)).map(|()| package)
-    };
-    rehearsal::verify_then_change(&checked(Family::Rpm)?, &checked(Family::Deb)?)?;
-    files::remove(&out)?;
+    for signs_later in [false, true] {
+        let built = |family| make(task, family, &options, (!signs_later).then_some(&secret));
+        let (rpm, deb) = (built(Family::Rpm)?, built(Family::Deb)?);
+        if signs_later {
+            sign(task, &out, &secret)?;
+        }
+        for (family, package) in [(Family::Rpm, &rpm), (Family::Deb, &deb)] {
+            check_contents(task, family, package, |program| Command::new(program))?;
+        }
+        rehearsal::verify_then_change(&rpm, &deb, &secret)?;
+        files::write(&deb, "changed")?;
+        ensure!(sign(task, &out, &secret).is_err(), "a package was signed although it differs from {SUMS}");
+        files::remove(&out)?;
+    }
     Ok("the program runs from both packages; their signatures hold, and refuse a change".to_owned())
 }
 

@@ -6,9 +6,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{GpgHome, PUBLIC_KEY, SIGNATURE, SUMS, Secret, usable_key};
+use super::{GpgHome, PUBLIC_KEY, SIGNATURE, SUMS, Secret, Signer, usable_key};
 use crate::package::checksums;
 use crate::{files, process};
+
+const CHECKED_KEY: &str = "checked-key.asc";
 
 /// An RSA key with a passphrase, and with a subkey for signing that gpg would prefer, but rpm 4.11 cannot use.
 pub fn throwaway_key() -> Result<Secret> {
@@ -21,8 +23,9 @@ pub fn throwaway_key() -> Result<Secret> {
     Ok(Secret { key: gpg(&["--armor", "--export-secret-keys"])?, passphrase })
 }
 
-/// Verifies both packages with only the public key, then changes them and their checksums, and expects refusals.
-pub fn verify_then_change(rpm: &Path, deb: &Path) -> Result<()> {
+/// Verifies both packages with only the public key of `secret`, to which a forger has appended another one. Then changes
+/// them and their checksums, and expects refusals.
+pub fn verify_then_change(rpm: &Path, deb: &Path, secret: &Secret) -> Result<()> {
     let out = rpm.parent().context("the RPM has no directory")?;
     let home = GpgHome::new("")?;
     let in_out = |program, args: &[&str]| {
@@ -38,10 +41,17 @@ pub fn verify_then_change(rpm: &Path, deb: &Path) -> Result<()> {
     let mut check_sums = in_out("sha256sum", &["--check", SUMS]);
 
     refuses(&mut check_rpm, "NOKEY")?;
-    process::output(&mut in_out("rpmkeys", &[&database, "--import", PUBLIC_KEY]))?;
+    let forged = process::output(Signer::new(&throwaway_key()?)?.home.gpg().args(["--armor", "--export"]))?;
+    files::write(out.join(PUBLIC_KEY), files::read(out.join(PUBLIC_KEY))? + &forged)?;
     process::output(&mut in_out("gpg", &["--import", PUBLIC_KEY]))?;
-    let keys = process::output(&mut in_out("gpg", &["--with-colons", "--list-keys"]))?;
+    let fingerprint = Signer::new(secret)?.fingerprint;
+    let keys = process::output(&mut in_out("gpg", &["--with-colons", "--fingerprint", &fingerprint]))?;
     ensure!(!keys.contains("\nsub:"), "{PUBLIC_KEY} has a subkey: {keys}");
+    let export = ["--armor", "--export-options", "export-minimal", "--export", &fingerprint];
+    files::write(out.join(CHECKED_KEY), process::output(&mut in_out("gpg", &export))?)?;
+    process::output(&mut in_out("rpmkeys", &[&database, "--import", CHECKED_KEY]))?;
+    let trusted = process::output(&mut in_out("rpm", &[&database, "--query", "gpg-pubkey"]))?;
+    ensure!(trusted.lines().count() == 1, "rpm trusts the forger's key too: {trusted}");
     // rpmkeys also succeeds for a package without a signature.
     let said = process::output(&mut check_rpm)?;
     for signature in ["Header V4 RSA/SHA256 Signature", "V4 RSA/SHA256 Signature"] {
