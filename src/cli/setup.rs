@@ -30,7 +30,7 @@ pub(super) struct SetupArgs {
     /// Kafka to unpack next to [kafka] home: a version to download from [kafka] mirrors, a URL, or an archive
     #[arg(long, value_name = "RELEASE")]
     kafka: Option<PathBuf>,
-    /// Expected SHA-512 of the archive [default for a download: the .sha512 beside it]
+    /// Expected SHA-512 of the archive [default for a download: a known one, or the .sha512 beside it]
     #[arg(long, value_name = "HEX", requires = "kafka", value_parser = checksum)]
     sha512: Option<String>,
     /// Unpacked release to run after the next restart, e.g. 3.9.1
@@ -115,7 +115,7 @@ pub(super) fn setup(config: &Config, args: SetupArgs) -> Exit {
     }
     let download = match given
         .filter(|_| file.is_none())
-        .map_or(Ok(None), |it| Download::of(it, &config.kafka.mirrors, args.sha512.as_deref()))
+        .map_or(Ok(None), |it| Download::of(it, &config.kafka, args.sha512.as_deref()))
     {
         Ok(download) => download,
         Err(error) => return fail(Exit::Usage, &format!("error: --kafka: {error}")),

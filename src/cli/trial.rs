@@ -36,7 +36,7 @@ pub(super) struct TryArgs {
     /// latest tested version that this machine's Java can run]
     #[arg(long, value_name = "RELEASE")]
     kafka: Option<PathBuf>,
-    /// Expected SHA-512 of the archive [default for a download: the .sha512 beside it]
+    /// Expected SHA-512 of the archive [default for a download: a known one, or the .sha512 beside it]
     #[arg(long, value_name = "HEX", requires = "kafka", value_parser = checksum)]
     sha512: Option<String>,
 }

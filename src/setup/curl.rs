@@ -113,3 +113,19 @@ fn failure(url: &str, output: &Output) -> String {
     let said = said.lines().next().map_or_else(|| format!("curl: {}", output.status), str::to_owned);
     format!("{url}: {cause} ({said})")
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::ExitStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_missing_checksum_names_the_version_as_the_likely_cause() {
+        let stderr = b"curl: (22) The requested URL returned error: 404".to_vec();
+        let output = Output { status: ExitStatus::from_raw(22 << 8), stdout: Vec::new(), stderr };
+        let said = failure("https://a/kafka_2.13-4.4.9.tgz.sha512", &output);
+        assert!(said.contains("not found; check the version") && said.contains("--sha512"), "{said}");
+    }
+}

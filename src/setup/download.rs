@@ -8,13 +8,13 @@ use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use crate::config::is_url;
+use crate::config::{KafkaConfig, is_url, is_version};
 use crate::logs::oneshot;
 use crate::machine::programs::Programs;
 use crate::model::Priority;
 
 use super::archive::{MAX_BYTES, archive, check_gzip, checksum, sha512};
-use super::curl;
+use super::{curl, known_sums};
 
 /// The end of the links on Kafka's download page. They redirect to a server, and have no checksum beside them. Other
 /// queries are refused, because they may have a login.
@@ -32,8 +32,16 @@ pub struct Download {
     pub(super) urls: Vec<String>,
     /// The places of the archive on the mirrors.
     mirrored: Vec<String>,
-    /// `--sha512`. Without it, the checksum is in the file `.sha512` beside the archive.
-    sha512: Option<String>,
+    /// Without it, the checksum is in a file `.sha512` beside the archive.
+    known: Option<(Origin, String)>,
+}
+
+/// Where a checksum is from that no server has a part in. The first that has one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Option,
+    Configuration,
+    BuiltIn,
 }
 
 /// The version that a value of `--kafka` names: `4.4.0`, or a path or URL that ends like `kafka_2.13-4.4.0.tgz`.
@@ -45,32 +53,45 @@ pub(crate) fn named_version(given: &Path) -> Option<&str> {
         .or_else(|| Some(in_name()?.trim_end_matches(LINK_QUERY).trim_end_matches(".tgz")))
 }
 
-fn is_version(text: &str) -> bool {
-    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    text.split('.').count() == 3 && text.split('.').all(is_number)
-}
-
 impl Download {
-    /// What a value of `--kafka` asks to download; `None` for a file.
-    pub(crate) fn of(given: &Path, mirrors: &[String], sha512: Option<&str>) -> Result<Option<Download>, String> {
+    /// The version that a value of `--kafka` asks to download; `None` for a file.
+    pub(crate) fn version_of(given: &Path) -> Result<Option<&str>, String> {
         let text = given.to_str().unwrap_or_default();
         if !is_version(text) && !text.contains("://") {
             return Ok(None);
         }
-        let path = text.strip_suffix(LINK_QUERY).unwrap_or(text);
         // The steps are shown before the download, so the name must tell the version.
-        match named_version(given).filter(|version| is_version(version) && (is_version(text) || is_url(path))) {
-            Some(version) => {
-                let name = path.rsplit_once('/').map_or(format!("kafka_2.13-{version}.tgz"), |it| it.1.to_owned());
-                let on_mirror = |mirror: &String| format!("{}/{version}/{name}", mirror.trim_end_matches('/'));
-                let mirrored = Vec::from_iter(mirrors.iter().map(on_mirror));
-                let urls = if is_version(text) { mirrored.clone() } else { vec![text.to_owned()] };
-                Ok(Some(Download { version: version.into(), urls, mirrored, sha512: sha512.map(str::to_owned) }))
-            }
+        let is_valid = is_version(text) || is_url(text.strip_suffix(LINK_QUERY).unwrap_or(text));
+        match named_version(given).filter(|version| is_version(version) && is_valid) {
+            Some(version) => Ok(Some(version)),
             None => Err("expected a URL with https:// or http:// that ends like /kafka_2.13-4.4.0.tgz; \
                          a login belongs into ~/.netrc"
                 .to_owned()),
         }
+    }
+
+    /// What a value of `--kafka` asks to download; `None` for a file.
+    pub(crate) fn of(given: &Path, kafka: &KafkaConfig, sha512: Option<&str>) -> Result<Option<Download>, String> {
+        let Some(version) = Download::version_of(given)? else { return Ok(None) };
+        let text = given.to_str().unwrap_or_default();
+        let path = text.strip_suffix(LINK_QUERY).unwrap_or(text);
+        let name = path.rsplit_once('/').map_or(format!("kafka_2.13-{version}.tgz"), |it| it.1.to_owned());
+        let on_mirror = |mirror: &String| format!("{}/{version}/{name}", mirror.trim_end_matches('/'));
+        let mirrored = Vec::from_iter(kafka.mirrors.iter().map(on_mirror));
+        let urls = if is_version(text) { mirrored.clone() } else { vec![text.to_owned()] };
+        let sums = [
+            (Origin::Option, sha512),
+            (Origin::Configuration, kafka.sha512.get(version).map(String::as_str)),
+            (Origin::BuiltIn, known_sums::of(&name)),
+        ];
+        let known = sums.into_iter().find_map(|(origin, sum)| Some((origin, sum?.to_owned())));
+        Ok(Some(Download { version: version.into(), urls, mirrored, known }))
+    }
+
+    /// Why none of the URLs can be used, whatever the servers reply.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let is_unverifiable = |url: &String| self.known.is_none() && self.beside_checksums(url).is_empty();
+        self.urls.iter().all(is_unverifiable).then(|| self.unverifiable())
     }
 
     /// Writes the archive to `file`, from the first URL that delivers it intact.
@@ -100,23 +121,29 @@ impl Download {
 
     /// Where the checksum comes from, for the list of steps.
     pub(super) fn source_of_checksum(&self) -> &'static str {
-        match &self.sha512 {
-            Some(_) => "--sha512",
+        match &self.known {
+            Some((Origin::Option, _)) => "--sha512",
+            Some((Origin::Configuration, _)) => "[kafka.sha512]",
+            Some((Origin::BuiltIn, _)) => "Apache's SHA-512, which is built in",
             None if self.urls.iter().any(|url| url.ends_with(LINK_QUERY)) => "the .sha512 on [kafka] mirrors",
             None => "the .sha512 beside it",
         }
     }
 
     fn expected_checksum(&self, url: &str, scratch: &Path) -> Result<String, String> {
-        if let Some(given) = &self.sha512 {
-            return Ok(given.clone());
+        if let Some((_, sum)) = &self.known {
+            return Ok(sum.clone());
         }
-        if !url.ends_with(LINK_QUERY) {
-            return published_checksum(url, scratch);
+        let places = self.beside_checksums(url);
+        if places.is_empty() {
+            return Err(format!("{url}: {}", self.unverifiable()));
         }
-        let mut errors = vec![format!("{url}: no mirror has its checksum; give that to --sha512")];
-        for mirrored in &self.mirrored {
-            match published_checksum(mirrored, scratch) {
+        let mut errors = Vec::new();
+        if url.ends_with(LINK_QUERY) {
+            errors.push(format!("{url}: no mirror has its checksum; give that to --sha512"));
+        }
+        for place in places {
+            match published_checksum(place, scratch) {
                 Ok(sum) => return Ok(sum),
                 Err(error) => errors.push(error),
             }
@@ -124,12 +151,32 @@ impl Download {
         Err(errors.join("\n  "))
     }
 
+    /// The archives whose `.sha512` counts for `url`. Over plain HTTP, any host on the way could replace both files.
+    fn beside_checksums<'a>(&'a self, url: &'a str) -> Vec<&'a str> {
+        let mut places =
+            if url.ends_with(LINK_QUERY) { self.mirrored.iter().map(String::as_str).collect() } else { vec![url] };
+        places.retain(|place| place.starts_with("https://"));
+        places
+    }
+
+    fn unverifiable(&self) -> String {
+        format!(
+            "no SHA-512 of Kafka {} is known, and one from an http:// server could be forged; check the version, and \
+             use https://, or give Apache's value to --sha512 or [kafka.sha512]",
+            self.version
+        )
+    }
+
     fn check(&self, file: &Path, expected: &str, programs: &mut dyn Programs) -> Result<(), String> {
         check_gzip(file)?;
         // tar reads only a file with the right checksum.
         let sum = sha512(file, programs)?;
         if sum != expected {
-            return Err(format!("its SHA-512 is {sum}, but should be {expected}"));
+            let help = match self.known {
+                Some((Origin::BuiltIn, _)) => "; if it is your own build, give its value to --sha512 or [kafka.sha512]",
+                Some((Origin::Option | Origin::Configuration, _)) | None => "",
+            };
+            return Err(format!("its SHA-512 is {sum}, but should be {expected}{help}"));
         }
         let found = archive(file, programs)?;
         if found.version != self.version {

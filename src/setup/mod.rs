@@ -18,6 +18,7 @@ mod firewall;
 mod home_link;
 mod hosts;
 mod init;
+mod known_sums;
 mod mount_order;
 mod package;
 mod release;

@@ -121,6 +121,8 @@ pub(super) fn download_step(machine: &Machine<'_>, download: &Download, target: 
         step(what, State::Already, format!("{shown} contains this release; nothing is downloaded or compared"))
     } else if fs::symlink_metadata(&place).is_ok() {
         step(what, State::Cannot, format!("{shown} exists, but does not contain this release: move the directory away"))
+    } else if let Some(obstacle) = download.obstacle() {
+        step(what, State::Cannot, obstacle)
     } else if machine.programs.has("curl") {
         // In that directory, the file is removed after a failure, and by the next setup after an interruption.
         let file = staging(target).join(".download.tgz");

@@ -237,7 +237,7 @@ impl Machine<'_> {
 
     /// Downloads a release, and unpacks it beside the present one.
     fn next_release(&self, version: &str) -> Found {
-        let (home, mirrors) = (&self.config.kafka.home, &self.config.kafka.mirrors);
+        let home = &self.config.kafka.home;
         let (target, present) = (release_directory(home, version), release_in(&self.root.at(home)).unwrap_or_default());
         if present == version || release_in(&self.root.at(&target)).as_deref() == Some(version) {
             return Ok(None);
@@ -255,7 +255,7 @@ impl Machine<'_> {
         if let Some(space) = space(&self.root.at(parent)).filter(|space| space.free < LEAST_FREE - taken) {
             return Err(format!("{} has only {} free", parent.display(), size(space.free)));
         }
-        let download = Download::of(Path::new(version), mirrors, None)?.ok_or("the version is invalid")?;
+        let download = Download::of(Path::new(version), &self.config.kafka, None)?.ok_or("the version is invalid")?;
         match release::download_step(self, &download, &target, &target) {
             SetupStep { state: State::Change, actions, .. } => {
                 Ok(Some(step(format!("download Kafka {version} to {}", target.display()), actions)))

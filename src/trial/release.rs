@@ -63,8 +63,8 @@ impl Release {
             let version = release_in(given).ok_or_else(|| refuse("it has no libs/kafka_*.jar".to_owned()))?;
             return Ok(Release { version, home: given.canonicalize().map_err(cannot("read", given))? });
         }
-        let version = match Download::of(given, &[], None).map_err(refuse)? {
-            Some(download) => download.version,
+        let version = match Download::version_of(given).map_err(refuse)? {
+            Some(version) => version.to_owned(),
             None => setup::version_in_archive(&absolute(given)?, &mut SystemPrograms(PROGRAM_LIMIT)).map_err(refuse)?,
         };
         Ok(Release::in_cache(&version, cache))
@@ -88,7 +88,7 @@ impl Release {
         if !self.home.starts_with(cache) || (is_there && !given.is_file()) {
             return Ok(());
         }
-        let download = Download::of(given, &config.kafka.mirrors, request.sha512.as_deref())?;
+        let download = Download::of(given, &config.kafka, request.sha512.as_deref())?;
         if !is_there {
             let verb = if download.is_some() { "downloading" } else { "unpacking" };
             report(&format!("{verb} Kafka {} into {}", self.version, self.home.display()));

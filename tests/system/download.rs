@@ -12,15 +12,16 @@ use tempfile::TempDir;
 use crate::release::release;
 use crate::setup::{apart, words};
 
-/// The mirror `good` has the checksum in Apache's format; the mirror `empty` has nothing.
+/// The mirror `good` has the archive; the mirror `empty` has nothing. The archive is not Apache's, so `sum.toml`
+/// gives its checksum.
 const PREPARE: &str = r#"cd "$3"; mkdir bin; cp "$2" bin; PATH=$PATH:$PWD/bin; export KAFKA_NODE_NAME=localhost
     name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
     mkdir -p good/4.4.0; cp $name $file
-    echo "$name: $(echo $sum | tr a-f A-F | fold -w8 | xargs -n6)" >$file.sha512
     echo '127.0.0.1 localhost b' >/etc/hosts
     kafka-node init localhost
     echo "kafka.log_dirs = ['/mnt/kafka']
     kafka.mirrors = ['$url/empty', '$url/good/']" >/etc/kafka-node/conf.d/test.toml
+    echo "kafka.sha512 = { '4.4.0' = '$sum' }" >/etc/kafka-node/conf.d/sum.toml
     ends() {
         code=$1 words=$2; shift 2
         kafka-node setup "$@" >said 2>&1 && found=0 || found=$?
@@ -92,7 +93,7 @@ fn a_release_is_downloaded_once_and_only_after_the_confirmation() {
         ends 0 'nothing to change' --kafka 4.4.0 --yes
         rm /opt/kafka; ends 0 '1 changed' --kafka $url/$file --yes
         rm -r /opt/kafka/libs; ends 1 'move the directory away' --kafka 4.4.0 --yes"#;
-    assert_eq!(requests_of(script), ["/empty/.tgz.sha512", "/good/.tgz.sha512", "/good/.tgz"]);
+    assert_eq!(requests_of(script), ["/empty/.tgz", "/good/.tgz"]);
 }
 
 #[test]
@@ -105,49 +106,75 @@ fn a_broken_download_continues_and_begins_again_only_without_ranges() {
 }
 
 #[test]
+fn a_server_cannot_replace_a_tested_release_or_any_over_plain_http() {
+    let script = r#"ends 0 'compare it with .kafka.sha512' --kafka 4.4.0 --dry-run; rm /etc/kafka-node/conf.d/sum.toml
+        ends 0 'which is built in' --kafka 4.4.0 --dry-run
+        fails 'but should be f5ceba8a.*your own build' --kafka 4.4.0
+        ends 1 'could be forged' --kafka 4.3.0 --dry-run
+        for given in 4.3.0 $url/kafka_2.13-4.3.0.tgz $url/closer.lua/4.3.0/kafka_2.13-4.3.0.tgz?action=download; do
+            fails 'no SHA-512 of Kafka 4.3.0 is known' --kafka $given
+        done
+        ends 0 'to start the node' --kafka $url/$file --sha512 $sum --yes"#;
+    assert_eq!(requests_of(script), ["/empty/.tgz", "/good/.tgz", "/good/.tgz"]);
+}
+
+/// Serves the directory over TLS too, at `$secure`. `$file` is then a release with its checksum beside it, in
+/// Apache's format.
+const SECURE: &str = r#"export OPENSSL_CONF=/dev/null
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=IP:127.0.0.1 -keyout key -out ca
+    openssl s_server -WWW -accept 127.0.0.1:0 -key key -cert ca >server 2>&1 &
+    trap "kill $!" EXIT
+    timeout 60 sh -c 'until grep -q ACCEPT server; do sleep 0.1; done'
+    secure=https://$(sed -n 's/^ACCEPT //p' server); export CURL_CA_BUNDLE=ca
+    name=kafka_2.13-4.3.0.tgz; file=good/4.3.0/$name; sum=$(sha512sum <$name | cut -c-128)
+    mkdir good/4.3.0; cp $name $file
+    echo "$name: $(echo $sum | tr a-f A-F | fold -w8 | xargs -n6)" >$file.sha512
+    echo "kafka.mirrors = ['$url/good', '$secure/good']" >/etc/kafka-node/conf.d/z.toml
+"#;
+
+#[test]
 fn the_link_of_the_download_page_is_checked_against_the_mirrors() {
-    let script = r#"link=$url/closer.lua/4.4.0/$name?action=download
+    let script = r#"link=$url/closer.lua/4.3.0/$name?action=download
         ends 2 'ends like' --kafka $url/$file?token=secret
-        ends 0 'to start the node' --kafka $link --yes; rm -r /opt/kafka /opt/kafka-4.4.0
-        cp kafka_2.13-4.3.0.tgz $file; fails "but should be $sum" --kafka $link
+        ends 0 'to start the node' --kafka $link --yes; rm -r /opt/kafka /opt/kafka-4.3.0
+        cp kafka_2.13-4.4.0.tgz $file; fails "but should be $sum" --kafka $link
         rm $file.sha512; fails 'no mirror has its checksum' --kafka $link"#;
-    let first = ["/empty/.tgz.sha512", "/good/.tgz.sha512", "/closer.lua/.tgz?action=download", "/good/.tgz"];
-    assert_eq!(requests_of(script)[..4], first);
+    let requests = requests_of(&format!("{SECURE}{script}"));
+    assert!(requests[0].ends_with("?action=download") && requests.iter().all(|it| !it.ends_with(".sha512")));
+}
+
+#[test]
+fn another_release_is_compared_with_the_checksum_beside_it_over_https() {
+    let script = r#"ends 0 'to start the node' --kafka 4.3.0 --yes; rm -r /opt/kafka /opt/kafka-4.3.0
+        cp kafka_2.13-4.4.0.tgz $file; fails "but should be $sum" --kafka 4.3.0
+        sha512sum $file >$file.sha512; fails 'contains Kafka 4.4.0' --kafka 4.3.0
+        echo '<html>' >$file.sha512; fails 'is no SHA-512' --kafka 4.3.0
+        head -c 2000000 /dev/zero >$file.sha512; fails 'longer than 1 MiB' --kafka 4.3.0"#;
+    assert_eq!(requests_of(&format!("{SECURE}{script}")), [""; 0]);
 }
 
 #[test]
 fn a_failed_download_says_why_and_leaves_no_file() {
     requests_of(
-        r#"fails 'not found; check the version' --kafka 4.4.9
+        r#"fails 'does not have it' --kafka 4.4.9 --sha512 $sum
         fails 'or a version such as' --kafka 4.4
         ends 2 'ends like' --kafka $url/downloads
         ends 2 netrc --kafka http://me:secret@${url#http://}/$file
         touch cut; fails 'closed too early' --kafka 4.4.0 --sha512 $sum; rm cut
         echo '<html>' >$file; fails 'a web page' --kafka 4.4.0
         cp kafka_2.13-4.3.0.tgz $file; fails "but should be $sum" --kafka 4.4.0
-        sha512sum $file >$file.sha512; fails 'contains Kafka 4.3.0' --kafka 4.4.0
-        echo '<html>' >$file.sha512; fails 'is no SHA-512' --kafka 4.4.0
-        head -c 2000000 /dev/zero >$file.sha512; fails 'longer than 1 MiB' --kafka 4.4.0
         touch 4.4.0; fails 'in place of a download' --kafka 4.4.0; rm 4.4.0
-        rm $file.sha512; cp $name $file; fails 'with --kafka and --sha512' --kafka $url/$file
-        mkdir -p empty/4.4.0; echo '<html>' >empty/4.4.0/$name
+        cp $name $file; mkdir -p empty/4.4.0; echo '<html>' >empty/4.4.0/$name
         ends 0 '"ok": true' --kafka 4.4.0 --sha512 $sum --yes --json"#,
     );
 }
 
 #[test]
 fn the_proxy_and_the_authorities_of_the_machine_are_used() {
-    let script = r#"export OPENSSL_CONF=/dev/null
-        openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=a -addext subjectAltName=IP:127.0.0.1 -keyout key -out ca
-        openssl s_server -WWW -accept 127.0.0.1:0 -key key -cert ca >server 2>&1 &
-        trap "kill $!" EXIT
-        timeout 60 sh -c 'until grep -q ACCEPT server; do sleep 0.1; done'
-        secure=https://$(sed -n 's/^ACCEPT //p' server)/$file
-        fails 'not trusted' --kafka $secure
-        export CURL_CA_BUNDLE=ca; ends 0 'to start the node' --kafka $secure --yes
-        rm -r /opt/kafka /opt/kafka-4.4.0
-        export http_proxy=$url; ends 0 'to start the node' --kafka $url/$file --yes"#;
-    assert_eq!(requests_of(script), ["proxy:/good/.tgz.sha512", "proxy:/good/.tgz"]);
+    let script = r#"(unset CURL_CA_BUNDLE; fails 'not trusted' --kafka $secure/$file)
+        ends 0 'to start the node' --kafka $secure/$file --yes; rm -r /opt/kafka /opt/kafka-4.3.0
+        export http_proxy=$url; ends 0 'to start the node' --kafka $url/good/4.4.0/kafka_2.13-4.4.0.tgz --yes"#;
+    assert_eq!(requests_of(&format!("{SECURE}{script}")), ["proxy:/good/.tgz"]);
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn a_later_release_is_downloaded_and_linked_only_on_request() {
         for version in 4.4.0 4.4.0 4.3.0; do asks "link $version" '"setup":{}'; test $(readlink /opt/kafka) = kafka-$version; done
         echo "kafka.class_path = ['/opt/kafka/config']" >$drop_in; leaves 4.4.0 '"link_obstacle"'; asks 'link 4.4.0' 'the configuration uses /opt/kafka/config'
         rm $drop_in /opt/kafka; mv /opt/kafka-4.3.0 /opt/kafka; leaves 4.4.0 '"link_obstacle"'; asks 'link 4.4.0' 'is no link'"#;
-    assert_eq!(requests_on_node(script), ["/empty/.tgz.sha512", "/good/.tgz.sha512", "/good/.tgz"]);
+    assert_eq!(requests_on_node(script), ["/empty/.tgz", "/good/.tgz"]);
 }
 
 #[test]
@@ -158,6 +158,6 @@ fn a_refusal_for_an_old_java_or_a_missing_checksum_names_a_command_that_helps() 
         r#"mount -t tmpfs tmpfs /usr/lib/jvm; java=/usr/lib/jvm/11; mkdir -p $java/bin
         printf '#!/bin/sh\n' >$java/bin/java; chmod +x $java/bin/java; echo 'JAVA_VERSION="11.0.1"' >$java/release
         kafka-node check >said 2>&1 || :; cat said; grep -q 'setup --kafka 3.9.1 --use 3.9.1' said
-        mount -o remount,size=2g /opt; asks 'run 4.5.0' 'run kafka-node setup with --kafka and --sha512'"#,
+        mount -o remount,size=2g /opt; leaves 4.5.0 'to --sha512 or [kafka.sha512]'"#,
     );
 }

@@ -289,7 +289,7 @@ fn prepare_node_keys(source: &str, node: &mut DeTable<'_>) -> Result<(), Invalid
 }
 
 fn flatten_within(source: &str, keys: &mut DeTable<'_>) -> Result<(), InvalidValue> {
-    for name in ["properties", "environment", "levels"] {
+    for name in ["properties", "environment", "levels", "sha512"] {
         if let Some(DeValue::Table(table)) = keys.get_mut(name).map(Spanned::get_mut) {
             let mut flat = DeTable::new();
             flatten((name == "properties").then_some(source), "", table, &mut flat)?;

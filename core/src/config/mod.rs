@@ -62,7 +62,7 @@ pub(crate) use migration::AUTHORIZERS;
 pub use migration::rewritten;
 pub use new_cluster::{KRAFT_RELEASE, NewCluster, NewNode, ZOOKEEPER_RELEASE};
 pub use node_keys::node_keys;
-pub use notation::{WindowTimes, is_url, window_times};
+pub use notation::{WindowTimes, is_url, is_version, window_times};
 pub use origin::{Origin, Source, Texts};
 pub use report_only::{ChosenDefault, REPORT_ONLY};
 pub use rolling::has_vote;

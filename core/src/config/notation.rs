@@ -1,6 +1,7 @@
 //! Parses the values of the configuration file: ports, durations, sizes, hosts, paths and time windows. Every error
 //! message contains an example of a valid value. The serde attributes in `valid` name these parsers.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -79,6 +80,34 @@ pub(super) fn word<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> R
 
 pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     texts(from, "a list of URLs without a login, such as [\"https://mirror.example/kafka\"]", is_url)
+}
+
+/// Key and value each have a parser, so that an error shows its own line.
+pub(super) fn checksums<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    #[derive(PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+    struct Release(#[serde(deserialize_with = "version")] String);
+    #[derive(serde::Deserialize)]
+    struct Sum(#[serde(deserialize_with = "sha512")] String);
+    let given = BTreeMap::<Release, Sum>::deserialize(from)?;
+    Ok(given.into_iter().map(|(Release(version), Sum(sum))| (version, sum)).collect())
+}
+
+fn version<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    text(from, "a version such as \"4.4.1\"", is_version)
+}
+
+/// Apache prints a checksum in upper case, and in groups.
+fn sha512<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    read(from, "a SHA-512 with 128 hexadecimal digits, as on Kafka's download page", |value| {
+        let sum = value.as_str()?.split_whitespace().collect::<String>().to_ascii_lowercase();
+        (sum.len() == 128 && sum.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(sum)
+    })
+}
+
+/// Whether this is the version of a release that `setup` can download.
+pub fn is_version(text: &str) -> bool {
+    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    text.split('.').count() == 3 && text.split('.').all(is_number)
 }
 
 /// Whether `setup` can download from this URL. It has no login, because it appears in messages and in `ps`.

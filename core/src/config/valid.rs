@@ -353,6 +353,9 @@ pub struct KafkaConfig {
     /// Where `setup` downloads releases. Never empty.
     #[serde(deserialize_with = "notation::mirrors")]
     pub mirrors: Vec<String>,
+    /// By the version, the checksum that a download must have, in lower case.
+    #[serde(default, deserialize_with = "notation::checksums")]
+    pub sha512: std::collections::BTreeMap<String, String>,
     /// Additional jars, after those in `home`.
     #[serde(deserialize_with = "notation::class_path")]
     pub class_path: Vec<PathBuf>,

@@ -88,9 +88,10 @@ fn every_key_reaches_the_configuration() {
     assert_eq!((zookeeper.heap, config.kafka.heap), (Heap::Bytes(512 << 20), Heap::Bytes(2 << 30)));
     let options: Vec<(&str, &str)> =
         config.kafka.jvm_options.iter().map(|option| (option.text.as_str(), option.place.as_str())).collect();
-    assert_eq!(options, [("-XX:+AlwaysPreTouch", "kafka-node.toml:46"), ("-Da=b c", "kafka-node.toml:47")]);
+    assert_eq!(options, [("-XX:+AlwaysPreTouch", "kafka-node.toml:47"), ("-Da=b c", "kafka-node.toml:48")]);
     assert_eq!(config.kafka.home, Path::new("/opt/kafka-3"));
     assert_eq!(config.kafka.log_dirs, [Path::new("/srv/b/1"), Path::new("/srv/b/2")]);
+    assert_eq!(config.kafka.sha512["4.4.1"], "0d1a".repeat(32));
     assert_eq!(config.kafka.class_path, [Path::new("/opt/agent.jar"), Path::new("/opt/b/*")]);
     assert_eq!(zookeeper.home.as_deref(), Some(Path::new("/opt/zookeeper")));
     assert_eq!(zookeeper.class_path, [Path::new("/opt/zookeeper-more")]);

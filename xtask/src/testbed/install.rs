@@ -48,9 +48,13 @@ settle = "5s"
 /// The same for a ZooKeeper server or a controller that has its own JVM.
 const MEMBER: &str = "heap = \"128m\"\njvm_options = [\"-XX:TieredStopAtLevel=1\"]\n";
 
-/// Serves `/mnt/share/mirror` inside a node, as its only mirror. A node has no route to another server.
+/// Serves `/mnt/share/mirror` inside a node, as its only mirror. A node has no route to another server. The archives
+/// are not Apache's, so the node gets their checksums.
 const MIRROR: &str = r#"mkdir -p /etc/kafka-node/conf.d
 echo 'kafka.mirrors = ["http://127.0.0.1:8000"]' >/etc/kafka-node/conf.d/mirror.toml
+for sum in /mnt/share/mirror/*/*.sha512; do
+    echo "kafka.sha512.'$(basename "${sum%/*}")' = '$(cut -c-128 "$sum")'"
+done >>/etc/kafka-node/conf.d/mirror.toml
 systemctl --quiet is-active mirror || systemd-run --unit mirror python3 -m http.server --bind 127.0.0.1 --directory /mnt/share/mirror 8000
 curl --silent --retry 60 --retry-delay 1 --retry-connrefused http://127.0.0.1:8000/"#;
 

@@ -44,7 +44,7 @@ pub fn upgrade(bed: &Bed<'_>) -> Result<String> {
     bed.on_all_nodes(install::use_mirror)?;
     let typo = format!("{}9", to.trim_end_matches(char::is_numeric));
     let missing = bed.node(1).run(bed.left(), &["kafka-node", "upgrade", "--to", &typo, "--yes"])?;
-    let names_cause = missing.err.contains("not found; check the version");
+    let names_cause = missing.err.contains("check the version");
     ensure!(missing.status.code() == Some(1) && names_cause, "{}{}", missing.out, missing.err);
     let up = measured(bed, &["--to", &to, "--soak", soak])?;
     runs(bed, &to)?;
