@@ -12,6 +12,7 @@
 mod archive;
 mod bundle;
 mod cluster_id;
+mod configuration_files;
 mod curl;
 mod download;
 mod firewall;
@@ -104,6 +105,7 @@ impl<'a> Machine<'a> {
         }
         steps.extend(self.config.kafka.log_dirs.iter().filter_map(|path| self.lost_and_found(path)));
         steps.extend(self.mount_order());
+        steps.extend(self.configuration_files(owner));
         steps.extend(self.config.security.enabled.then(|| self.bundle(owner)));
         let forbidden = surroundings::forbidden(self.root, self.config, self.programs);
         steps.extend(forbidden.into_iter().map(|finding| {

@@ -3,6 +3,7 @@
 
 mod bundle;
 mod cluster_id;
+mod configuration_files;
 mod init;
 #[path = "../support/setup_machine.rs"]
 mod machine;
