@@ -25,6 +25,7 @@ use crate::config::{self, Config, Source, TRIAL_DROP_IN, TrialCluster};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::host::HostRoot;
 use crate::machine::sockets;
+use crate::security::cluster_key;
 use crate::setup::{random_id, reason};
 
 pub(crate) use nodes::{News, Nodes, become_node, log_file};
@@ -104,6 +105,10 @@ impl Trial {
         for (path, text) in files.iter().rev() {
             let path = Path::new(path);
             write_whole(path, text.as_bytes(), 0o600, Durability::PowerCut).map_err(cannot("write", path))?;
+        }
+        let main = self.dir.join(MAIN_FILE);
+        if !cluster_key::file(&main).exists() {
+            cluster_key::create(&main)?;
         }
         for config in &self.configs {
             let data = config.this_node().roles.iter().flat_map(|role| data_directories(config, role));

@@ -115,12 +115,18 @@ impl Variant {
     }
 }
 
+/// Writes the `cluster.key` for a configuration in `dir`. It is the same for all clusters, which only tests can reach.
+pub fn write_key(dir: &Path) -> Result<()> {
+    files::write(dir.join("cluster.key"), "the-key-of-the-clusters-that-xtask-makes\n")
+}
+
 impl Cluster {
     /// Writes the configuration and starts all nodes.
     pub fn start(dir: &Path, binary: &Path, fetched: &Fetched, spec: &ClusterSpec<'_>) -> Result<Self> {
         check_ports(spec.addresses)?;
         let config = dir.join("kafka-node.toml");
         files::write(&config, configuration(dir, fetched, spec))?;
+        write_key(dir)?;
         let mut cluster = Self { nodes: Vec::new(), config, binary: binary.to_owned() };
         spec.addresses.iter().try_for_each(|address| cluster.start_next(dir, *address))?;
         Ok(cluster)

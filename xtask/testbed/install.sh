@@ -19,4 +19,6 @@ if grep -qx "$(hostname)" /mnt/share/old-unit; then
 fi
 # Owner and mode stay as the package has them.
 cat /mnt/share/kafka-node.toml >/etc/kafka-node/kafka-node.toml
+# setup gives it to the service.
+(umask 077 && cat /mnt/share/cluster.key >/etc/kafka-node/cluster.key)
 kafka-node setup --kafka /mnt/share/kafka_*.tgz --yes

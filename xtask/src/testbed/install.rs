@@ -13,7 +13,7 @@ use nix::unistd::Uid;
 use super::bed::{Bed, Kafka, MOST_NODES, NODES, Node, Settings, Suite};
 use super::vm;
 use crate::cargo;
-use crate::cluster::CLUSTER_ID;
+use crate::cluster::{self, CLUSTER_ID};
 use crate::fetch::{self, Program, RPMBUILD};
 use crate::files;
 use crate::package::{self, Family};
@@ -25,7 +25,7 @@ const STEPS: Duration = Duration::from_secs(240);
 const SERVE: Duration = Duration::from_secs(240);
 /// The packages in the root file system, in addition to Debian's essential packages and Java.
 const INCLUDE: &str = "systemd,systemd-sysv,dbus,udev,iproute2,iputils-ping,procps,netcat-openbsd,rpm,less,nftables,\
-                           passwd,tar,gzip,curl,man-db,ufw,python3,python3-apt";
+                           passwd,tar,gzip,curl,man-db,ufw,python3,python3-apt,kcat";
 /// The programs that create a bed.
 const PROGRAMS: [Program; 6] = [
     ("systemd-nspawn", "systemd-container", "systemd-container"),
@@ -170,6 +170,7 @@ pub fn share(bed: &Bed<'_>) -> Result<()> {
     files::entries(bed.share())?.iter().filter(|path| path.is_file()).try_for_each(files::remove)?;
     share_file(bed, &tarball(bed.task, bed.settings.kafka)?)?;
     files::write(bed.share().join("kafka-node.toml"), configuration(bed)?)?;
+    cluster::write_key(&bed.share())?;
     let with_old_unit = (1..=MOST_NODES).map(|number| bed.node(number)).filter(Node::has_old_unit);
     files::write(bed.share().join("old-unit"), with_old_unit.map(|node| format!("{node}\n")).collect::<String>())?;
     match bed.family() {

@@ -191,6 +191,7 @@ impl<'a> Nodes<'a> {
         let text = self.configuration(fetched);
         files::write(self.dir.join("kafka-node.toml"), &text)?;
         files::write(self.file(n), &text)?;
+        [self.dir, &self.dir.join(NAMES[n])].into_iter().try_for_each(crate::cluster::write_key)?;
         let (binary, file) = (binary.display().to_string(), self.file(n).display().to_string());
         Ok(vec![("supervisor", [&binary, "--config", &file, "--node", NAMES[n], "run"].map(str::to_owned).to_vec())])
     }
