@@ -11,6 +11,8 @@ kafka:
   vars:
     kafka_node_package: kafka-node_0.7.0-1_amd64.deb
     kafka_node_kafka: 4.4.0
+    # The CA and the bundles, on the control machine. For an open cluster, set kafka_node_plaintext: true in its place.
+    kafka_node_certs: ~/kafka-certs
     kafka_node_config:
       cluster:
         # Give each cluster its own, before the first run: openssl rand -base64 16 | tr +/ AB | tr -d =

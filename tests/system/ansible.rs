@@ -138,7 +138,7 @@ fn play_in(dir: TempDir, tasks: &str, running: &[&str], options: &[&str]) -> (Te
         "k2": host("k2", json!({ "leaves": false })),
         "k3": { "kafka_node_runs": running.contains(&"k3") },
     });
-    let variables = json!({ "ansible_python_interpreter": "{{ ansible_playbook_python }}", "kafka_node_id": 1 });
+    let variables = json!({ "ansible_python_interpreter": "{{ ansible_playbook_python }}", "kafka_node_id": 1, "kafka_node_plaintext": true });
     write("inventory.json", &json!({ "kafka": { "hosts": hosts, "vars": variables } }).to_string());
     let environment = json!({
         "PATH": "{{ playbook_dir }}:/usr/bin:/bin",
@@ -154,6 +154,8 @@ fn play_in(dir: TempDir, tasks: &str, running: &[&str], options: &[&str]) -> (Te
     ansible.args(["--connection=local", "--forks=1", "--inventory=inventory.json", "play.yml"]).args(options);
     ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
     ansible.args(["--extra-vars", r#"{"kafka_node_file": "{{ playbook_dir }}/{{ inventory_hostname }}.toml"}"#]);
+    ansible.args(["--extra-vars", r#"{"kafka_node_key_file": "{{ playbook_dir }}/{{ inventory_hostname }}.key"}"#]);
+    ansible.args(["--extra-vars", r#"{"kafka_node_owner": {"group": "root"}}"#]);
     let said = ansible.current_dir(dir.path()).env("HOME", dir.path()).stdin(Stdio::null()).output().expect("Ansible");
     let failure = if said.status.success() { Vec::new() } else { [said.stdout, said.stderr].concat() };
     (dir, String::from_utf8_lossy(&failure).into_owned())
@@ -203,7 +205,7 @@ fn what_kafka_refuses_on_one_host_reaches_no_host() {
 fn a_run_for_one_host_is_refused_only_if_the_configuration_has_changed() {
     let run = |dir, running: &[&str], option: &str| {
         let config = json!({ "kafka": { "jvm_options": [option] } });
-        let variables = json!({ "kafka_node_config": config, "kafka_node_owner": { "group": "root" } });
+        let variables = json!({ "kafka_node_config": config });
         play_in(dir, "configure", running, &["--limit=k2", "--extra-vars", &variables.to_string()])
     };
     let (dir, failure) = run(tempfile::tempdir().expect("a directory"), &[], "-Xss1m");
@@ -212,6 +214,40 @@ fn a_run_for_one_host_is_refused_only_if_the_configuration_has_changed() {
     assert_eq!(failure, "");
     let (_, failure) = run(dir, &["k2"], "-Xss2m");
     assert!(failure.contains("The configuration has changed."), "{failure}");
+}
+
+#[test]
+fn only_a_new_cluster_must_choose_between_certificates_and_plaintext() {
+    let [limit, undecided] = ["--limit=k2", "--extra-vars=kafka_node_plaintext=false"];
+    let (dir, failure) = play("configure", &[], &[limit, undecided]);
+    assert!(failure.contains("set kafka_node_plaintext: true") && !dir.path().join("k2.toml").exists(), "{failure}");
+    let (dir, failure) = play_in(dir, "configure", &[], &[limit, "--extra-vars=kafka_node_certs=certs"]);
+    assert!(failure.contains("Remove either"), "{failure}");
+    fs::write(dir.path().join("k2.toml"), "[[node]]\nname = 'k2'\nid = 1\n").expect("written");
+    assert_eq!(play_in(dir, "configure", &[], &[limit, undecided]).1, "");
+}
+
+#[test]
+fn all_hosts_get_one_key_and_none_is_replaced() {
+    let (dir, failure) = play("key", &[], &["--limit=k2"]);
+    let file = |name: &str| dir.path().join(format!("{name}.key"));
+    let files = ["k1", "k2", "k3"].map(file);
+    assert!(failure.is_empty() && !files[1].exists(), "{failure}");
+    let keys = || files.each_ref().map(|file| fs::read_to_string(file).expect("a key"));
+    let (dir, failure) = play_in(dir, "key", &[], &[]);
+    assert_eq!(failure, "");
+    let [key, ..] = keys();
+    assert!(key.trim().len() >= 32 && keys().iter().all(|it| *it == key));
+
+    fs::remove_file(&files[0]).expect("removed");
+    let (dir, failure) = play_in(dir, "key", &[], &[]);
+    assert!(failure.is_empty() && keys().iter().all(|it| *it == key), "{failure}");
+    assert!(files.iter().all(|file| file.metadata().expect("a key").permissions().mode() & 0o777 == 0o640));
+
+    fs::write(&files[2], "another").expect("written");
+    let (_dir, failure) = play_in(dir, "key", &[], &["-vvv", "--diff"]);
+    assert!(failure.contains("differs between k1, k2, k3") && !failure.contains(key.trim()), "{failure}");
+    assert_eq!(keys(), [key.as_str(), &key, "another"]);
 }
 
 #[test]
@@ -224,8 +260,9 @@ fn the_role_waits_for_a_silent_node_but_does_not_retry_a_refusal() {
 #[test]
 fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
     let run = |dir, config: serde_json::Value| {
-        let (owner, hosts) = (json!({ "group": "root" }), json!(["k2"]));
-        let variables = json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_owner": owner, "kafka_node_staying": hosts });
+        let hosts = json!(["k2"]);
+        let variables =
+            json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_staying": hosts });
         play_in(dir, "configure", &[], &["--limit=k2", "--extra-vars", &variables.to_string()])
     };
     let (dir, failure) = run(tempfile::tempdir().expect("a directory"), json!({ "cluster": { "id": "<your id>" } }));

@@ -7,6 +7,7 @@ kafka_node_kafka_sha512: ""
 kafka_node_group: kafka
 kafka_node_config: {}
 kafka_node_certs: ""
+kafka_node_plaintext: false
 kafka_node_start_limit: 15m
 kafka_node_allow_irreversible: false
 kafka_node_allow_unchecked: false

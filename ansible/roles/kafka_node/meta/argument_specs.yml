@@ -18,6 +18,10 @@ argument_specs:
         description: A directory on the control machine for the CA and the bundles. It secures the cluster.
         type: str
         default: ""
+      kafka_node_plaintext:
+        description: Make a new cluster without kafka_node_certs. Any host that reaches it can read and change all records.
+        type: bool
+        default: false
       kafka_node_package:
         description: A .deb or .rpm on the control machine, or the name of the package in a repository of the hosts.
         type: str

@@ -49,6 +49,32 @@
     fail_msg: "Give the cluster its own id in kafka_node_config: openssl rand -base64 16 | tr +/ AB | tr -d ="
     quiet: true
 
+# The file of the package has only comments.
+- name: Look whether the file on the host describes a cluster
+  ansible.builtin.command:
+    argv: [grep, --quiet, --extended-regexp, '^\s*(\[\[\s*node\s*\]\]|node\s*=)', "{{ kafka_node_file }}"]
+  register: kafka_node_described
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Check that a new cluster is secured, or open on purpose
+  ansible.builtin.assert:
+    that: >-
+      kafka_node_certs | length > 0 or kafka_node_plaintext | bool or kafka_node_config.security.enabled is defined
+      or kafka_node_of_hosts | selectattr('kafka_node_runs') | list | length > 0
+      or 0 in kafka_node_of_hosts | map(attribute='kafka_node_described.rc')
+    fail_msg: >-
+      No host of this run has a cluster yet. For TLS, logins and ACLs, set kafka_node_certs to a directory of the control
+      machine. For an open cluster, which any host can read and change, set kafka_node_plaintext: true.
+    quiet: true
+
+- name: Check that the cluster is not both
+  ansible.builtin.assert:
+    that: kafka_node_certs | length == 0 or not kafka_node_plaintext | bool
+    fail_msg: kafka_node_certs secures the cluster. Remove either that or kafka_node_plaintext.
+    quiet: true
+
 - name: Check that all hosts get the same configuration
   ansible.builtin.assert:
     that: kafka_node_of_hosts | map(attribute='kafka_node_digest') | unique | length == 1
@@ -61,6 +87,9 @@
     fail_msg: The configuration has changed. Run the role on all hosts of {{ kafka_node_group }}, without --limit and serial.
     quiet: true
   when: kafka_node_runs | bool
+
+- name: Give all hosts the same key for orders
+  ansible.builtin.import_tasks: key.yml
 
 - name: Make and copy the certificates and passwords
   ansible.builtin.import_tasks: bundles.yml

@@ -1,5 +1,6 @@
 ---
 kafka_node_file: /etc/kafka-node/kafka-node.toml
+kafka_node_key_file: "{{ kafka_node_file | dirname }}/cluster.key"
 kafka_node_downloads: /usr/local/src/kafka-node
 kafka_node_package_is_file: "{{ kafka_node_package is search('[.](deb|rpm)$') }}"
 kafka_node_archive: "{{ '' if kafka_node_kafka is match('https?://|[0-9]+[.][0-9]+[.][0-9]+$') else kafka_node_kafka }}"

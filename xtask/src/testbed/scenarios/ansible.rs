@@ -39,6 +39,9 @@ pub fn role(bed: &Bed<'_>) -> Result<String> {
         "kafka_node_kafka": install::tarball(bed.task, bed.settings.kafka)?,
         // The nodes have Java, and no repository.
         "kafka_node_java_package": "",
+        // The clients of the bed have no login.
+        "kafka_node_certs": "",
+        "kafka_node_plaintext": true,
         "kafka_node_config": {
             "cluster": { "id": cluster },
             quorum: member,
