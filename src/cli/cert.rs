@@ -8,14 +8,14 @@ use clap::{Args, Subcommand, value_parser};
 use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 
 use crate::cluster::watch::certificates::served_by_nodes;
-use crate::config::security::{ADMIN_USER, NODE_USER, ZOOKEEPER_JAAS};
 use crate::config::{self, Config, Node, Source};
 use crate::jvm::running_roles;
-use crate::security::bundles::{CertError, Changes, Directory, FILES, Passwords, Summary, summaries};
+use crate::security::bundles::{self, CertError, Changes, Directory, FILES, Passwords, Summary, summaries};
 use crate::security::file::is_missing;
 use crate::setup::quoted;
 
 use super::Exit;
+use super::cert_client::{self, ClientArgs};
 use super::common::{fail, print, table};
 
 /// Arguments of `kafka-node cert`.
@@ -36,8 +36,8 @@ enum CertCommand {
     Create(Contents),
     /// Replace the keys and certificates of nodes
     ///
-    /// Passwords and names stay. A node needs a restart only if it has got a new name. If the CA would expire
-    /// before the new certificates, it is renewed too, with the same key.
+    /// Passwords and names stay. A node needs a restart only if it has got a new name. If the CA has less than two
+    /// years left, or fewer than --days, it is renewed too, with the same key.
     Renew {
         /// Nodes to renew [default: all]
         #[arg(value_name = "NODE")]
@@ -84,12 +84,11 @@ enum CertCommand {
     NewAuthority,
     /// Remove from all trust stores the CAs that no node needs any more
     Withdraw,
-    /// Write the properties of a client, with a new password, and print the commands that create its user
-    Client {
-        /// Name with which the client logs in
-        #[arg(value_name = "USER", value_parser = user)]
-        name: String,
-    },
+    /// Create the user and the ACLs of an application, and write its settings
+    ///
+    /// The files for Java and librdkafka contain the password and the CA. Run it again to add rights, or to get files with
+    /// a new CA; the password stays. What it cannot send to Kafka, such as a user of Kafka 2.6, it prints as a command.
+    Client(ClientArgs),
     /// Show when the certificates on this machine expire; the default
     Show {
         /// Print JSON
@@ -100,9 +99,9 @@ enum CertCommand {
 
 #[derive(Clone, Debug, Args)]
 struct Contents {
-    /// Days for which a node's certificate is valid
-    #[arg(long, value_name = "N", default_value_t = 730, value_parser = value_parser!(u32).range(1..=3600))]
-    days: u32,
+    /// Days for which a node's certificate is valid [default: as long as the CA]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=3600))]
+    days: Option<u32>,
     /// Further host for clients; repeatable
     #[arg(long = "name", value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
@@ -113,14 +112,6 @@ fn host(text: &str) -> Result<String, &'static str> {
     name.map(|it| it.to_str().to_ascii_lowercase()).or(Err("expected one host name or IP address, without a port"))
 }
 
-fn user(text: &str) -> Result<String, &'static str> {
-    let is_plain = text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it));
-    if !is_plain || !text.starts_with(|it: char| it.is_ascii_alphanumeric()) {
-        return Err("expected letters, digits, dots, hyphens and underscores");
-    }
-    if text == ADMIN_USER || text.starts_with(NODE_USER) { Err("this is a super user") } else { Ok(text.to_owned()) }
-}
-
 pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
     let configs = match config::load_each_node(source) {
         Ok(configs) => configs,
@@ -128,7 +119,7 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
     };
     let nodes: Vec<Node> = configs.iter().map(|config| config.this_node().clone()).collect();
     let installed: Vec<PathBuf> = configs.iter().map(|config| config.security.bundle.clone()).collect();
-    let path = args.dir.clone().unwrap_or_else(|| source.path.with_file_name("certs"));
+    let path = args.dir.clone().unwrap_or_else(|| bundles::beside(&source.path));
     let path = std::path::absolute(&path).unwrap_or(path);
     let (now, changes) = (UnixTime::now(), Changes::default());
     let mut directory =
@@ -160,7 +151,7 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
             directory.served = served_by_nodes(&configs);
             directory.withdraw()
         }
-        CertCommand::Client { name } => client(&mut directory, &configs, name),
+        CertCommand::Client(args) => return cert_client::client(source, &mut directory, &configs, args),
     };
     if result.is_ok() || !directory.changes.written.is_empty() {
         print(&report(&directory, this));
@@ -197,36 +188,6 @@ fn passwords(
         .changes
         .notes
         .push(format!("{next}\nAfterwards list the users and ACLs, in case an intruder has added one.\nA machine that is new before that change is done needs the file kafka.login from the state_dir of another node."));
-    Ok(())
-}
-
-fn client(directory: &mut Directory<'_>, configs: &[Config], user: &str) -> Result<(), CertError> {
-    let config = configs.iter().find(|config| config.this_node().roles.kafka);
-    let config = config.ok_or_else(|| CertError::Refused("the configuration has no broker".to_owned()))?;
-    let [properties, password] = directory.client(user)?.map(|file| quoted(&file.to_string_lossy()));
-    let (node, tools) = (config.this_node(), config.kafka.home.join("bin"));
-    let path = |path: PathBuf| quoted(&path.to_string_lossy());
-    let admin = path(directory.path.join("admin.properties"));
-    let as_admin = format!("--bootstrap-server {}:{} --command-config {admin}", node.address, config.security.port);
-    let configure = path(tools.join("kafka-configs.sh"));
-    // Kafka 2.6 has no request for that, and before the old ports close a broker would leave the keys readable.
-    let configure = match config.security.covers_zookeeper {
-        true => format!(
-            "KAFKA_OPTS=-Djava.security.auth.login.config={} {configure} --zookeeper {}:{}{}",
-            path(directory.path.join(node.name.as_str()).join(ZOOKEEPER_JAAS)),
-            config.ensemble.servers.first().map_or("", |server| &server.at.host),
-            config.zookeeper.client_port,
-            config.ensemble.chroot
-        ),
-        false => format!("{configure} {as_admin}"),
-    };
-    directory.changes.notes.push(format!(
-        "Create the user, and give it rights, such as those for one topic and one group:\n  {configure} --alter --entity-type \
-         users --entity-name {user} --add-config-file {password}\n  {} {as_admin} --add --allow-principal User:{user} \
-         --producer --idempotent --consumer --topic TOPIC --group GROUP\nThe application needs {properties}, and the trust \
-         store that it names.",
-        path(tools.join("kafka-acls.sh"))
-    ));
     Ok(())
 }
 

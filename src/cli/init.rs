@@ -1,6 +1,6 @@
-//! `kafka-node init`: writes the configuration of a new cluster, and prints the next commands.
+//! `kafka-node init`: writes the configuration, the key and the certificates of a new cluster, and prints the next commands.
 //!
-//! Effects: through `setup`, writes the configuration file; through `machine`, looks for Java; the terminal.
+//! Effects: through `setup`, writes those files; through `machine`, looks for Java; the terminal.
 
 use std::path::Path;
 
@@ -9,15 +9,20 @@ use crate::machine::host::HostRoot;
 use crate::machine::java;
 use crate::model::Role;
 use crate::plan::java_flags::advised_release;
-use crate::setup::{quoted, random_id, write_new_cluster};
+use crate::security::{bundles, cluster_key};
+use crate::setup::{Written, quoted, random_id, write_new_cluster};
 
 use super::common::fail;
+use super::copy_command::copy_command;
 use super::{DEFAULT_CONFIG, Exit, print};
 
 const COMBINED_CAUTION: &str = "\
 Broker and controller share one JVM, so a broker that crashes or runs out of heap takes a controller with it.
 Apache Kafka advises against that for critical clusters. For those, set combined = false in the file before the
 first start, as init --separate does. It cannot be changed later.";
+
+const PLAINTEXT_CAUTION: &str =
+    "The cluster has no TLS and no logins: any host that reaches port 9092 can read and change all records.";
 
 const REPORT_OFFER: &str = "\
 kafka-node acts automatically: it restarts a hung JVM, for example. To let it only report such actions at first,
@@ -32,8 +37,11 @@ pub(super) struct InitArgs {
     /// Use ZooKeeper in place of KRaft, for Kafka 2.6 to 3.9
     #[arg(long)]
     zookeeper: bool,
-    /// With TLS, logins and ACLs
+    /// Without TLS, logins and ACLs: any host that reaches Kafka can read and change all records
     #[arg(long)]
+    plaintext: bool,
+    /// With TLS, logins and ACLs; the default
+    #[arg(long, conflicts_with = "plaintext")]
     secured: bool,
     /// Give each controller a JVM of its own, as advised for critical clusters
     #[arg(long, conflicts_with = "zookeeper")]
@@ -60,15 +68,35 @@ fn write(source: &Source, path: &Path, args: &InitArgs) -> Result<String, String
     let cluster = NewCluster {
         hosts: &args.hosts,
         id: id.as_deref(),
-        secured: args.secured,
+        secured: !args.plaintext,
         separate: args.separate,
         report_only: args.report_only,
     };
     let nodes = cluster.nodes()?;
-    let copy = write_new_cluster(path, &cluster)?;
-    let copy = copy.map(|copy| format!("; the former file, which set nothing, is {}", copy.display()));
-    let wrote = format!("wrote {}{}", path.display(), copy.unwrap_or_default());
-    Ok(format!("{wrote}\n{}", next(source, path, &cluster, &nodes, args)))
+    let written = write_new_cluster(path, &cluster)?;
+    Ok(format!("{}\n{}", files(path, &cluster, &written), next(source, path, &cluster, &nodes, args)))
+}
+
+fn files(path: &Path, cluster: &NewCluster<'_>, written: &Written) -> String {
+    let copy = written.copy.as_ref().map(|copy| format!("; the former file, which set nothing, is {}", copy.display()));
+    let mut lines = vec![format!("wrote {}{}", path.display(), copy.unwrap_or_default())];
+    let verb = if written.had_key { "kept the existing" } else { "wrote" };
+    lines.push(format!("{verb} {}", cluster_key::file(path).display()));
+    if cluster.secured {
+        let (certs, verb) =
+            (bundles::beside(path), if written.had_certificates { "completed the existing" } else { "wrote" });
+        lines.push(format!(
+            "{verb} {}: the CA, and a bundle with a certificate and passwords for each node",
+            certs.display()
+        ));
+        lines.push(format!(
+            "\nKeep {} secret, and back it up: new nodes and users need it.",
+            certs.join("authority").display()
+        ));
+    } else {
+        lines.push(format!("\n{PLAINTEXT_CAUTION}"));
+    }
+    lines.join("\n")
 }
 
 fn next(source: &Source, path: &Path, cluster: &NewCluster<'_>, nodes: &[NewNode], args: &InitArgs) -> String {
@@ -87,21 +115,12 @@ fn next(source: &Source, path: &Path, cluster: &NewCluster<'_>, nodes: &[NewNode
     if !cluster.report_only {
         lines.push(format!("\n{REPORT_OFFER}"));
     }
-    let mut heading = Some("\nCopy it to the nodes; do not run init there:".to_owned());
-    for NewNode { address, .. } in nodes.iter().filter(|node| !(is_in_place && here.as_ref() == Some(&node.name))) {
-        // scp needs the brackets of an IPv6 address, but ssh refuses them.
-        let host = address.trim_matches(['[', ']']);
-        let target = if host == address { address.clone() } else { quoted(address) };
+    let mut heading = Some("\nCopy the files to the nodes; do not run init there:".to_owned());
+    for node in nodes.iter().filter(|node| !(is_in_place && here.as_ref() == Some(&node.name))) {
         lines.extend(heading.take());
-        lines.push(format!(
-            "  ssh root@{host} mkdir -p /etc/kafka-node/conf.d && scp {file} root@{target}:{DEFAULT_CONFIG}"
-        ));
-    }
-    if args.secured {
-        let option = if is_in_place { String::new() } else { format!(" --config {file}") };
-        lines.push(format!(
-            "\nCreate the certificates here, and copy them as it says:\n  kafka-node{option} cert create"
-        ));
+        let (key, bundle) = (cluster_key::file(path), bundles::beside(path).join(&node.name));
+        let more: &[&Path] = if cluster.secured { &[&key, &bundle] } else { &[&key] };
+        lines.push(format!("  {}", copy_command(path, &node.address, more)));
     }
     let (quorum, latest) =
         if args.zookeeper { (Role::ZooKeeper, ZOOKEEPER_RELEASE) } else { (Role::Controller, KRAFT_RELEASE) };
@@ -124,5 +143,11 @@ fn next(source: &Source, path: &Path, cluster: &NewCluster<'_>, nodes: &[NewNode
         "\nOn every node, as root:\n  kafka-node setup --kafka {release}\n  systemctl enable --now kafka-node\n\n\
          On one node, when all are ready:\n  kafka-node verify"
     ));
+    if cluster.secured {
+        let option = if is_in_place { String::new() } else { format!(" --config {file}") };
+        lines.push(format!(
+            "\nOn this machine, for each application:\n  kafka-node{option} cert client USER --topic TOPIC --group GROUP"
+        ));
+    }
     lines.join("\n")
 }

@@ -14,12 +14,14 @@ mod apply;
 mod backup;
 mod can_reboot;
 mod cert;
+mod cert_client;
 pub mod check;
 mod child;
 mod cluster_history;
 mod cluster_resources;
 mod cluster_status;
 mod common;
+mod copy_command;
 mod disks;
 mod display;
 mod history;
@@ -264,14 +266,14 @@ Exit codes:
     TryNode { parent: u32 },
     /// Write the configuration of a new cluster
     ///
-    /// Run it once, and copy the file to the other nodes; it prints the next commands. The cluster gets KRaft with a
-    /// dynamic quorum and a random id. Every host is a broker. The first three form the quorum; of two, only the first.
-    /// With up to six hosts, broker and controller share one JVM, unless you give --separate. A file that sets any key
-    /// is never replaced.
+    /// Run it once. It also creates cluster.key and the certificates, and prints one copy command for each node, and the
+    /// next steps. The cluster gets TLS, logins and ACLs, and KRaft with a dynamic quorum and a random id. Every host is
+    /// a broker. The first three form the quorum; of two, only the first. With up to six hosts, broker and controller
+    /// share one JVM, unless you give --separate. A file that sets any key is never replaced, nor is a key or a CA.
     #[command(after_help = "\
 Exit codes:
   0   written
-  1   a configuration exists, a host name is invalid, or the file cannot be written")]
+  1   a configuration exists, a host name is invalid, or a file cannot be written")]
     Init(init::InitArgs),
     /// Prepare data directories, Kafka release and firewall
     ///
@@ -292,12 +294,13 @@ Exit codes:
     SetupDirectories,
     /// Create and renew the certificates and passwords of the nodes
     ///
-    /// Each node needs its bundle for [security] enabled. The command works offline, also on a machine that is no node,
-    /// and prints how to copy the bundles.
+    /// Each node needs its bundle for [security] enabled. The command also works on a machine that is no node, and
+    /// prints how to copy the bundles. Only cert client changes anything in Kafka.
     #[command(after_help = "\
 Exit codes:
   0   done, or nothing to do
-  1   refused or failed; show: there is no bundle, or a certificate is unusable")]
+  1   refused or failed; show: there is no bundle, or a certificate is unusable
+  69  client: the cluster does not respond")]
     Cert(cert::CertArgs),
     /// Create the configuration from an existing Kafka installation
     ///

@@ -56,8 +56,19 @@ pub fn load_as(source: &Source, text: &str) -> Result<Config, ConfigError> {
 
 /// As [`load`], as if a last drop-in set `[cluster] id`.
 pub fn load_with_id(source: &Source, id: &str) -> Result<Config, ConfigError> {
+    load_with(source, "kafka-node setup", format!("cluster.id = {id:?}"))
+}
+
+/// As [`load`], as if a last drop-in set `[security] bundle`.
+pub fn load_with_bundle(source: &Source, bundle: &Path) -> Result<Config, ConfigError> {
+    // A string of JSON is a string of TOML.
+    let path = serde_json::Value::from(bundle.to_string_lossy().into_owned());
+    load_with(source, "kafka-node cert", format!("security.bundle = {path}"))
+}
+
+fn load_with(source: &Source, name: &str, drop_in: String) -> Result<Config, ConfigError> {
     let mut files = files(source)?;
-    files.push(("kafka-node setup".to_owned(), format!("cluster.id = {id:?}").into_bytes()));
+    files.push((name.to_owned(), drop_in.into_bytes()));
     read_here(&files, source).map(with_secrets)
 }
 

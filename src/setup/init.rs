@@ -1,6 +1,7 @@
-//! Stores the configuration of a new cluster, unless an operator has written one; and the drop-in of a takeover.
+//! Stores the files of a new cluster, unless an operator has written a configuration; and the drop-in of a takeover.
 //!
-//! Effects: reads the configuration files; creates the main file or a drop-in, and its directory.
+//! Effects: reads the configuration files; creates the main file or a drop-in, and its directory; through `security`, the
+//! cluster's key and the certificates; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -9,13 +10,26 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use tokio_rustls::rustls::pki_types::UnixTime;
 use toml::Table;
 
-use crate::config::{self, DEFAULT_FILE, NewCluster, REPORT_ONLY};
+use crate::config::{self, DEFAULT_FILE, NewCluster, Node, REPORT_ONLY};
 use crate::machine::atomic_write::{create_whole, edit_whole};
+use crate::security::bundles::{self, Changes, Directory};
+use crate::security::cluster_key;
+use crate::security::file::is_missing;
 
-/// Writes the file at the absolute `path`. Returns where it has kept a former file that had only comments.
-pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result<Option<PathBuf>, String> {
+/// What [`write_new_cluster`] has found.
+pub(crate) struct Written {
+    /// Where it has kept a former file that had only comments.
+    pub copy: Option<PathBuf>,
+    pub had_key: bool,
+    pub had_certificates: bool,
+}
+
+/// Writes the file at the absolute `path`, and the key and the certificates beside it. The file comes last, because only
+/// that blocks another attempt; this uses the key and the CA that it finds.
+pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result<Written, String> {
     let (shown, text) = (path.display().to_string(), cluster.text()?);
     let cannot = |error: io::Error| {
         let help = if error.kind() == ErrorKind::PermissionDenied { "; run init as root" } else { "" };
@@ -35,19 +49,40 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
         }
     }
     files.insert(0, (shown.clone(), text.clone().into_bytes()));
-    config::read(&files, cluster.nodes()?.first().map(|node| node.name.as_str()), &[]).map_err(reason)?;
-
-    let Some(old) = old else {
-        // The group kafka may not exist yet, and the text has no secret.
-        let created = create_directory(path).and_then(|()| create(path, text.as_bytes(), 0o644));
-        return created.map(|()| None).map_err(cannot);
-    };
-    // Other comments are those of an earlier package, or of an operator.
-    let copy = (old != DEFAULT_FILE.as_bytes()).then(|| PathBuf::from(format!("{shown}.orig")));
-    if let Some(copy) = &copy {
-        create(copy, &old, 0o600).map_err(cannot)?;
+    let mut nodes = Vec::new();
+    for new in cluster.nodes()? {
+        nodes.push(config::read(&files, Some(&new.name), &[]).map_err(reason)?.this_node().clone());
     }
-    edit_whole(path, text.as_bytes()).map(|()| copy).map_err(cannot)
+
+    create_directory(path).map_err(cannot)?;
+    // Other comments are those of an earlier package, or of an operator.
+    let mut copy = None;
+    if let Some(old) = old.as_ref().filter(|old| *old != DEFAULT_FILE.as_bytes()) {
+        create(copy.insert(PathBuf::from(format!("{shown}.orig"))), old, 0o600).map_err(cannot)?;
+    }
+    let had_key = !is_missing(&cluster_key::file(path));
+    if !had_key {
+        cluster_key::create(path)?;
+    }
+    let had_certificates = !is_missing(&bundles::beside(path));
+    if cluster.secured {
+        create_bundles(&bundles::beside(path), &nodes, had_certificates)?;
+    }
+    match old {
+        Some(_) => edit_whole(path, text.as_bytes()).map_err(cannot)?,
+        // The group kafka may not exist yet, and the text has no secret. `setup` closes the file.
+        None => create(path, text.as_bytes(), 0o644).map_err(cannot)?,
+    }
+    Ok(Written { copy, had_key, had_certificates })
+}
+
+fn create_bundles(path: &Path, nodes: &[Node], existed: bool) -> Result<(), String> {
+    let (now, changes) = (UnixTime::now(), Changes::default());
+    let mut directory = Directory { path, nodes, installed: &[], served: Vec::new(), now, changes };
+    directory.create_for_new_cluster().map_err(|error| match existed {
+        true => format!("{error}\n  = help: if {} belongs to another cluster, move it away", path.display()),
+        false => error.to_string(),
+    })
 }
 
 /// The drop-in of the `main` file that lets all automatic actions only report.

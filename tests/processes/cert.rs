@@ -106,7 +106,7 @@ fn renew_keeps_the_names_and_adds_new_ones() {
     desk.run("cert renew one three", 1, "no [[node]]");
     desk.run("cert renew one", 0, "without a restart");
     let after = desk.shown(Some("one"));
-    assert!(after["names"] == before["names"] && after["days_left"].as_i64() > Some(700), "{after}");
+    assert!(after["names"] == before["names"] && after["days_left"].as_i64() > Some(3640), "{after}");
     desk.shell("test $(stat -c %a certs/one/keystore.p12) = 640");
     desk.configure(&ONE.replace("One.example", "new.example"));
     desk.run("cert create", 0, "\nwarning: one: ");
@@ -129,7 +129,7 @@ fn an_authority_that_expires_is_renewed_and_its_old_certificate_still_works() {
     desk.configure(&format!("{ONE}{TWO}"));
     desk.run("cert create", 1, "cert renew first");
     desk.run("cert renew", 0, "The CA was renewed too");
-    assert!(desk.shown(None)["days_left"].as_i64() > Some(3600));
+    assert!([None, Some("two")].into_iter().all(|node| desk.shown(node)["days_left"].as_i64() > Some(3600)));
     desk.shell(
         "openssl pkcs12 -in certs/two/keystore.p12 -passin file:certs/two/store.password -nokeys -out two.pem
         openssl verify -x509_strict -purpose sslserver -CAfile old.pem two.pem
@@ -307,17 +307,37 @@ fn a_lost_authority_is_replaced_on_a_node_that_has_only_its_bundle() {
 }
 
 #[test]
-fn client_writes_a_password_once_and_prints_none() {
+fn client_keeps_its_password_prints_none_and_follows_the_ca() {
     let desk = Desk::new(ONE);
+    desk.run("cert client app", 1, "there is no CA");
     desk.run("cert create", 0, "");
-    let said = desk.run("cert client app", 0, "--entity-name app");
-    let scram = String::from_utf8(desk.read("_clients/app.scram")).expect("text");
-    let password = scram.trim().rsplit('=').next().expect("a password");
-    assert!(
-        String::from_utf8_lossy(&desk.read("_clients/app.properties")).contains(password) && !said.contains(password)
+    let text = |kind: &str| String::from_utf8(desk.read(&format!("_clients/app.{kind}"))).expect("text");
+    let settings = || serde_json::from_str::<Value>(&text("json")).expect("JSON");
+    let password = || settings()["sasl.password"].as_str().expect("a password").to_owned();
+    let said = desk.run("cert client app --topic a --topic b --group c", 0, "--entity-name app");
+    assert!(said.contains("--consumer --topic a --topic b --group c") && !said.contains(&password()), "{said}");
+    for kind in ["properties", "json", "kcat", "scram"] {
+        let mode = desk.at(&format!("certs/_clients/app.{kind}")).metadata().expect(kind).permissions().mode();
+        assert!(text(kind).contains(&password()) && mode & 0o777 == 0o600, "{kind}");
+    }
+    assert_eq!(settings()["bootstrap.servers"], "One.example:9094");
+
+    let first = password();
+    desk.run("cert new-authority", 0, "");
+    desk.run("cert client app", 0, "--topic TOPIC --group GROUP");
+    assert_eq!(
+        (password(), &settings()["ssl.ca.pem"]),
+        (first.clone(), &json!(String::from_utf8(desk.read("ca.pem")).ok()))
     );
-    desk.run("cert client app", 1, "the file exists");
-    for name in ["admin", "kafka-node-2", "../x"] {
-        desk.run(&format!("cert client {name}"), 2, "invalid value");
+    assert_eq!(text("properties").matches("BEGIN CERTIFICATE").count(), 2);
+    desk.shell("echo edited >certs/_clients/app.properties");
+    desk.run("cert client app", 1, "--new-password");
+    desk.run("cert client app --new-password", 0, "");
+    assert!(password() != first && text("properties").contains(&password()));
+
+    for words in
+        ["admin", "kafka-node-2", "../x", "a --topic *", "a --topic __kafka_node", "a --topic a,b", "a --group a/b"]
+    {
+        desk.run(&format!("cert client {words}"), 2, "invalid value");
     }
 }

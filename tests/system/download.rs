@@ -18,7 +18,7 @@ const PREPARE: &str = r#"cd "$3"; mkdir bin; cp "$2" bin; PATH=$PATH:$PWD/bin; e
     name=kafka_2.13-4.4.0.tgz; file=good/4.4.0/$name; sum=$(sha512sum <$name | cut -c-128)
     mkdir -p good/4.4.0; cp $name $file
     echo '127.0.0.1 localhost b' >/etc/hosts
-    kafka-node init localhost
+    kafka-node init --plaintext localhost
     echo "kafka.log_dirs = ['/mnt/kafka']
     kafka.mirrors = ['$url/empty', '$url/good/']" >/etc/kafka-node/conf.d/test.toml
     echo "kafka.sha512 = { '4.4.0' = '$sum' }" >/etc/kafka-node/conf.d/sum.toml

@@ -75,7 +75,7 @@ pub enum Figure {
     Sim,
 }
 
-/// The options that choose a cluster. Without any, it is the one that `kafka-node init` makes.
+/// The options that choose a cluster. Without any, it is the one that `kafka-node init --plaintext` makes.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct ClusterOptions {
     /// Use Kafka 2.6 with ZooKeeper, instead of combined nodes of Kafka 4 with a dynamic quorum

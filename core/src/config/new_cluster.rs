@@ -94,8 +94,7 @@ impl NewCluster<'_> {
                      min.insync.replicas = 2\n";
         }
         if self.secured {
-            text +=
-                "\n[security]\n# TLS, logins and ACLs, with the bundles of kafka-node cert create.\nenabled = true\n";
+            text += "\n[security]\n# TLS, logins and ACLs. Each node needs its bundle in the directory certs.\nenabled = true\n";
         }
         if self.report_only {
             let _ = write!(text, "\n{REPORT_ONLY}");

@@ -1,21 +1,24 @@
 //! Finds SCRAM users with the name of a super user that `[security] enabled` makes. While the old ports are open,
-//! everybody can create one. Also finds the users that the way back deletes.
+//! everybody can create one. Also finds the users that the way back deletes, and logs in as a user.
 //!
 //! Effects: asks a broker or ZooKeeper; creates a user without rights; random numbers.
 
 use ring::rand::{SystemRandom, generate};
 
 use crate::apply::stage::Stage;
+use crate::client::connection::connector::Connector;
 use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::users::Mechanism;
 use crate::client::zookeeper::acls::{self, USERS};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::read_all;
 use crate::cluster::store::CLUSTER_TIMEOUT;
-use crate::config::Config;
 use crate::config::security::{ADMIN_USER, SecurityPhase};
+use crate::config::{Config, Property};
 use crate::machine::chosen_security::in_phase;
 use crate::machine::deadline::Deadline;
+use crate::model::Role;
+use crate::security::bundles::scram_login;
 
 /// A user without rights, whose name is in the first bucket of each `HashMap` with up to 65,536 of them.
 const FIRST_USER: &str = "kafka-node-first-118225";
@@ -23,21 +26,48 @@ const FIRST_USER: &str = "kafka-node-first-118225";
 /// Their names.
 pub(crate) async fn with_super_names(config: &Config) -> Result<Vec<String>, String> {
     let names = Vec::from_iter(config.security.logins.node_users.iter().cloned().chain([ADMIN_USER.to_owned()]));
-    // Kafka 2.6 has no request for them.
-    if config.security.covers_zookeeper && !config.uses_controllers() {
-        let paths = &Vec::from_iter(names.iter().map(|name| format!("{USERS}/{name}")));
-        let session = ZooKeeperSession::of(config);
-        let znodes = session.ask(CLUSTER_TIMEOUT, |client| async move { Ok(read_all(&client, paths).await?) }).await;
-        session.close().await;
-        let each = names.into_iter().zip(znodes.map_err(|error| error.to_string())?);
-        return Ok(each
-            .filter(|(_, it)| String::from_utf8_lossy(&it.data).contains("SCRAM-"))
-            .map(|it| it.0)
-            .collect());
+    if let Some(found) = in_zookeeper(config, &names).await {
+        return found;
     }
     let mut broker = connect(config, Deadline::after(CLUSTER_TIMEOUT)).await?;
     let users = broker.scram_users(CLUSTER_TIMEOUT).await.map_err(|error| error.to_string())?;
     Ok(users.into_iter().filter(|user| names.contains(user)).collect())
+}
+
+/// Those of `names` that have a password, because Kafka 2.6 has no request for users. `None` unless they are in a
+/// ZooKeeper that the key has secured.
+pub(crate) async fn in_zookeeper(config: &Config, names: &[String]) -> Option<Result<Vec<String>, String>> {
+    if !config.security.covers_zookeeper || config.uses_controllers() {
+        return None;
+    }
+    let paths = &Vec::from_iter(names.iter().map(|name| format!("{USERS}/{name}")));
+    let session = ZooKeeperSession::of(config);
+    let znodes = session.ask(CLUSTER_TIMEOUT, |client| async move { Ok(read_all(&client, paths).await?) }).await;
+    session.close().await;
+    Some(znodes.map_err(|error| error.to_string()).map(|znodes| {
+        let each = names.iter().zip(znodes);
+        each.filter(|(_, it)| String::from_utf8_lossy(&it.data).contains("SCRAM-")).map(|it| it.0.clone()).collect()
+    }))
+}
+
+/// Connects as this SCRAM user; `None` if the listener has no such logins.
+pub(crate) fn as_user(config: &Config, user: &str, password: &str) -> Option<Connector> {
+    let mut config = config.clone();
+    let listener = config.own_or_first_broker()?.client_listener()?.name.to_ascii_lowercase();
+    let key = format!("listener.name.{listener}.scram-sha-512.sasl.jaas.config");
+    config.own_or_first_broker()?.properties.iter().find(|it| it.key == key && !password.is_empty())?;
+    let login = scram_login(user, password);
+    config.kafka.client.properties_file = None;
+    for node in config.nodes.iter_mut().filter(|node| node.roles.has(Role::Kafka)) {
+        // The last value of a key counts.
+        let more = [("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512"), (&key, &login)];
+        node.properties.extend(more.map(|(key, value)| Property {
+            key: key.into(),
+            value: value.into(),
+            place: String::new(),
+        }));
+    }
+    Some(Connector::of(&config))
 }
 
 /// The sentence about these `users`, with the command that deletes them.

@@ -90,7 +90,7 @@ try
 try --nodes 3 --dir kafka-data
 init kafkanode1 kafkanode2 kafkanode3
 init --separate kafkanode1 kafkanode2 kafkanode3
-init k1=10.0.2.4 k2=10.0.2.5 k3=10.0.2.6
+init --plaintext k1=10.0.2.4 k2=10.0.2.5 k3=10.0.2.6
 setup --kafka 4.4.0
 setup --kafka kafka_2.13-3.9.1.tgz
 cert
@@ -101,7 +101,8 @@ cert trust ca.pem
 cert passwords
 cert new-authority
 cert withdraw
-cert client app
+cert client app --topic orders --group app
+cert client app --new-password
 cert show --json
 import --out kafkanode1.toml
 takeover --dry-run

@@ -5,8 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::apply::securing::users;
-use crate::client::connection::connector::Connector;
+use crate::apply::securing::users::{self, as_user};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::broker::{BrokerClient, KafkaError, KafkaErrorKind};
 use crate::client::kafka::quorum::Controller;
@@ -16,9 +15,8 @@ use crate::client::zookeeper::acls::{self, USERS};
 use crate::client::zookeeper::session::{ZooKeeperError, ZooKeeperSession};
 use crate::cluster::store::topic_settings::{TOPIC, denies_others};
 use crate::config::security::SecurityPhase;
-use crate::config::{Config, Node, Property};
+use crate::config::{Config, Node};
 use crate::machine::chosen_security::in_phase;
-use crate::model::Role;
 
 use super::{Failure, PATIENCE, Verifier};
 
@@ -223,28 +221,6 @@ fn ports(config: &Config) -> Vec<(String, bool)> {
         found.extend(of_controller.map(|(it, port)| (format!("{}:{port}", node.address), it.has_tls())));
     }
     found
-}
-
-/// Connects as this SCRAM user; `None` if the listener has no such logins.
-fn as_user(config: &Config, user: &str, password: &str) -> Option<Connector> {
-    let mut config = config.clone();
-    let listener = config.own_or_first_broker()?.client_listener()?.name.to_ascii_lowercase();
-    let key = format!("listener.name.{listener}.scram-sha-512.sasl.jaas.config");
-    config.own_or_first_broker()?.properties.iter().find(|it| it.key == key && !password.is_empty())?;
-    let login = format!(
-        "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{user}\" password=\"{password}\";"
-    );
-    config.kafka.client.properties_file = None;
-    for node in config.nodes.iter_mut().filter(|node| node.roles.has(Role::Kafka)) {
-        // The last value of a key counts.
-        let more = [("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512"), (&key, &login)];
-        node.properties.extend(more.map(|(key, value)| Property {
-            key: key.into(),
-            value: value.into(),
-            place: String::new(),
-        }));
-    }
-    Some(Connector::of(&config))
 }
 
 /// The sentence about a server that shows the users to a client without a login.

@@ -5,6 +5,7 @@
 //! `quorum` and `hidden`, which read replies field by field. For the shared topic it uses `broker` too, but only for
 //! replies that `shapes` checks.
 
+pub(crate) mod allow;
 pub(crate) mod bootstrap;
 pub mod broker;
 mod census;

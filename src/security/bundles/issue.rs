@@ -19,7 +19,7 @@ use super::{CertError, DAY, Der, Result};
 
 /// The beginning of the common name.
 pub(super) const AUTHORITY_NAME: &str = "kafka-node authority";
-const AUTHORITY_DAYS: u32 = 3650;
+pub(super) const AUTHORITY_DAYS: u32 = 3650;
 
 /// An authority whose key is at hand. Its subject follows from the key, so all of its certificates are interchangeable.
 pub(super) struct Signer(KeyPair);

@@ -7,6 +7,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod client;
 mod issue;
 mod read;
 mod replace;
@@ -33,8 +34,9 @@ use super::file::{is_missing, read_file};
 use super::keystore::Identity;
 use super::{chain, tls};
 
-use issue::Signer;
+pub(crate) use client::scram_login;
 pub(crate) use issue::trust_store;
+use issue::{AUTHORITY_DAYS, Signer};
 pub(crate) use read::{Summary, summaries};
 pub(crate) use secrets::Passwords;
 use secrets::{PUBLIC_PASSWORD, Secrets};
@@ -50,9 +52,10 @@ const SECRETS: &str = "secrets.json";
 const ADMIN: &str = "admin.properties";
 /// No host name has such a character.
 pub(crate) const CLIENTS: &str = "_clients";
-const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 /// In seconds.
 const DAY: u32 = 24 * 3600;
+/// By default a certificate lasts as long as its CA, which must have this many days left.
+const FEWEST_DAYS: u32 = 730;
 
 type Der = CertificateDer<'static>;
 type Result<T> = std::result::Result<T, CertError>;
@@ -107,9 +110,14 @@ struct Authority {
     _lock: Flock<File>,
 }
 
+/// The directory that belongs to a configuration file.
+pub(crate) fn beside(config_file: &Path) -> PathBuf {
+    config_file.with_file_name("certs")
+}
+
 impl Directory<'_> {
     /// Makes what is missing, and corrects what differs from `authority/`. It replaces no key.
-    pub fn create(&mut self, days: u32, hosts: &[String]) -> Result<()> {
+    pub fn create(&mut self, days: Option<u32>, hosts: &[String]) -> Result<()> {
         if self.is_new()? {
             let signer = Signer::generate()?;
             self.begin(&Secrets::new()?, &[signer.own_certificate(self.now)?], Some(&signer))?;
@@ -122,11 +130,12 @@ impl Directory<'_> {
                 Some(own) => own,
                 None => {
                     let (signer, _, left) = self.signer(&authority, node)?;
-                    if left < days {
+                    if left < days.unwrap_or(FEWEST_DAYS) {
                         let text = format!("the CA expires in {left} days; run kafka-node cert renew first");
                         return Err(CertError::Refused(text));
                     }
-                    signer.issue(node.name.as_str(), &read::names_of(node, &of_new_nodes), self.now, days)?
+                    let names = read::names_of(node, &of_new_nodes);
+                    signer.issue(node.name.as_str(), &names, self.now, days.unwrap_or(left))?
                 }
             };
             self.complete_bundle(&authority, node, &own)?;
@@ -139,24 +148,48 @@ impl Directory<'_> {
         Ok(())
     }
 
+    /// As [`Directory::create`], for nodes that have never run. It replaces each certificate that does not fit its node,
+    /// as after an earlier attempt with a wrong address.
+    pub fn create_for_new_cluster(&mut self) -> Result<()> {
+        // Otherwise a new certificate would take that address for an alias of the cluster.
+        if !self.is_new()? {
+            self.replace_misfits()?;
+        }
+        self.create(None, &[])
+    }
+
+    fn replace_misfits(&mut self) -> Result<()> {
+        let authority = self.open()?;
+        for node in self.nodes {
+            let own = self.present(&authority, node)?;
+            if own.is_some_and(|own| read::problem(&own, &authority.trusted, node, self.now).is_some()) {
+                let (signer, _, left) = self.signer(&authority, node)?;
+                let new = signer.issue(node.name.as_str(), &read::names_of(node, &[]), self.now, left)?;
+                self.replace_key(&authority, node, &new)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Gives these nodes new keys and certificates.
-    pub fn renew(&mut self, nodes: &[&Node], days: u32, hosts: &[String]) -> Result<()> {
+    pub fn renew(&mut self, nodes: &[&Node], days: Option<u32>, hosts: &[String]) -> Result<()> {
         let mut authority = self.open()?;
         let aliases = self.aliases(&authority);
         for node in nodes {
-            let (signer, index, left) = self.signer(&authority, node)?;
+            let (signer, index, mut left) = self.signer(&authority, node)?;
             let old = self.present(&authority, node)?;
             if old.as_ref().is_some_and(|old| !read::is_of_kafka_node(&old.chain[0])) {
                 let name = &node.name;
                 self.changes.notes.push(format!("{name} has another CA: use kafka-node cert import {name}"));
                 continue;
             }
-            if left < days {
+            if left < days.unwrap_or(FEWEST_DAYS) {
                 authority.trusted[index] = signer.own_certificate(self.now)?;
                 self.changes.notes.push(format!(
                     "The CA was renewed too, with the same key. Give clients the new {CA} within {left} days."
                 ));
                 self.spread_trust(&authority)?;
+                left = AUTHORITY_DAYS;
             }
             // Clients may still use the old names, and Kafka reloads no certificate that lacks one.
             let served = self.served_by(node).find(|chain| tls::is_trusted(chain, &authority.trusted, self.now));
@@ -167,7 +200,8 @@ impl Directory<'_> {
             }
             let kept = kept.unwrap_or(aliases.clone());
             let names = read::names_of(node, &[&kept, hosts].concat());
-            self.replace_key(&authority, node, &signer.issue(node.name.as_str(), &names, self.now, days)?)?;
+            let new = signer.issue(node.name.as_str(), &names, self.now, days.unwrap_or(left))?;
+            self.replace_key(&authority, node, &new)?;
         }
         Ok(())
     }
@@ -222,23 +256,6 @@ impl Directory<'_> {
         };
         let common = |all: Vec<String>, next: Vec<String>| all.into_iter().filter(|it| next.contains(it)).collect();
         self.nodes.iter().filter_map(more).reduce(common).unwrap_or_default()
-    }
-
-    /// Writes the properties of a client with a new password, and that password in the form of `kafka-configs.sh`.
-    /// Returns the two files.
-    pub fn client(&mut self, user: &str) -> Result<[PathBuf; 2]> {
-        let _authority = self.open()?;
-        let files = ["properties", "scram"].map(|kind| self.path.join(CLIENTS).join(format!("{user}.{kind}")));
-        if files[0].exists() {
-            return Err(about(&files[0], "the file exists; remove it to get a new password"));
-        }
-        let password = issue::password()?;
-        let login = format!("{SCRAM} username=\"{user}\" password=\"{password}\";");
-        make_directory(&self.path.join(CLIENTS)).map_err(|error| about(self.path, error))?;
-        self.set(&files[1], &format!("SCRAM-SHA-512=password={password}\n"))?;
-        let trust_store = self.path.join(TRUST_STORE);
-        self.set(&files[0], &secrets::client_properties("SCRAM-SHA-512", &login, &trust_store.to_string_lossy()))?;
-        Ok(files)
     }
 
     /// Whether the cluster has no authority yet. Nodes with bundles of two authorities could not reach each other.

@@ -91,19 +91,16 @@ impl Secrets {
     }
 
     pub fn admin_properties(&self, trust_store: &str) -> String {
-        client_properties(
-            "PLAIN",
-            &format!("{PLAIN_MODULE} username=\"{ADMIN_USER}\" password=\"{}\";", self.admin),
-            trust_store,
+        let login = format!("{PLAIN_MODULE} username=\"{ADMIN_USER}\" password=\"{}\";", self.admin);
+        format!(
+            "{}ssl.truststore.type=PKCS12\nssl.truststore.location={}\nssl.truststore.password={PUBLIC_PASSWORD}\n",
+            login_properties("PLAIN", &login),
+            escape_value(trust_store)
         )
     }
 }
 
-/// The properties of a Java client with this `login`.
-pub(super) fn client_properties(mechanism: &str, login: &str, trust_store: &str) -> String {
-    format!(
-        "security.protocol=SASL_SSL\nsasl.mechanism={mechanism}\nsasl.jaas.config={login}\n\
-         ssl.truststore.type=PKCS12\nssl.truststore.location={}\nssl.truststore.password={PUBLIC_PASSWORD}\n",
-        escape_value(trust_store)
-    )
+/// The properties with which a Java client uses this `login`.
+pub(super) fn login_properties(mechanism: &str, login: &str) -> String {
+    format!("security.protocol=SASL_SSL\nsasl.mechanism={mechanism}\nsasl.jaas.config={login}\n")
 }

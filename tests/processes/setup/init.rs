@@ -33,7 +33,7 @@ fn mode(path: &Path) -> u32 {
 fn every_size_and_kind_is_valid_on_every_node() {
     let mut ids = std::collections::BTreeSet::new();
     for (size, voters) in [(1, 1), (2, 1), (3, 3), (6, 3), (7, 3)] {
-        for options in ["", "--secured", "--separate", "--separate --secured", "--zookeeper", "--zookeeper --secured"] {
+        for options in ["", "--plaintext", "--separate --secured", "--zookeeper", "--zookeeper --plaintext"] {
             let dir = tempfile::tempdir().expect("a directory");
             let file = dir.path().join("etc/a.toml");
             let hosts: Vec<String> = (1..=size).map(|number| format!("k{number}")).collect();
@@ -48,7 +48,9 @@ fn every_size_and_kind_is_valid_on_every_node() {
             assert_eq!(said.contains("advises against that for critical clusters"), is_combined, "{said}");
             assert_eq!(text(&file).contains("\ndata_dir = \"/data/controller\"\n"), is_kraft && !is_combined);
             assert_eq!(text(&file).contains("\nmin.insync.replicas = 2\n"), size >= 3);
-            assert_eq!(all[0].security.enabled, options.contains("secured"));
+            let is_secured = !options.contains("plaintext");
+            assert_eq!([all[0].security.enabled, file.with_file_name("certs").exists()], [is_secured; 2]);
+            assert_eq!(mode(&file.with_file_name("cluster.key")) & 0o037, 0);
             assert_eq!(all[0].cluster_id().is_some_and(|id| ids.insert(id.to_owned())), is_kraft);
             assert_eq!(said.contains("--kafka 4."), is_kraft, "{said}");
         }
@@ -74,8 +76,8 @@ fn the_file_of_the_package_is_replaced_and_keeps_its_mode() {
     let file = dir.path().join("a.toml");
     fs::write(&file, DEFAULT_FILE).expect("written");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).expect("a mode");
-    let said = init(&file, "k1 k2 k3 k4 --secured").1.replace(&*dir.path().to_string_lossy(), "/root");
-    assert_eq!((mode(&file), fs::read_dir(&dir).expect("a directory").count()), (0o640, 1));
+    let said = init(&file, "k1 k2 k3 k4").1.replace(&*dir.path().to_string_lossy(), "/root");
+    assert_eq!((mode(&file), fs::read_dir(&dir).expect("a directory").count()), (0o640, 3));
     let written = text(&file);
     insta::assert_snapshot!(said + "\n" + &written.replace(written.split('"').nth(1).expect("the id"), "RANDOM"));
 }
@@ -93,6 +95,7 @@ fn nothing_of_an_operator_is_lost() {
         refused(old, "k1", "a.toml has a configuration already");
     }
     refused("", "k1 --separate --zookeeper", "cannot be used with");
+    refused("", "k1 --secured --plaintext", "cannot be used with");
     refused("", "k1 K1", "named twice");
     refused("", "a=192.0.2.1 192.0.2.1", "an address of its own");
     refused("", "k1,k2", "with spaces");
@@ -116,11 +119,11 @@ fn nothing_of_an_operator_is_lost() {
 
 #[test]
 fn clients_and_ssh_get_the_addresses() {
-    for options in ["", "--secured", "--zookeeper"] {
+    for options in ["", "--plaintext", "--zookeeper"] {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("a.toml");
         let (is_done, said) = init(&file, &format!("k1=192.0.2.1 192.0.2.2 2001:db8::3 k4.example.com {options}"));
-        assert!(is_done && said.contains("ssh root@2001:db8::3 ") && said.contains("root@'[2001:db8::3]':/"), "{said}");
+        assert!(is_done && said.contains("ssh root@2001:db8::3 "), "{said}");
         let config = config::read(&[("a".to_owned(), text(&file))], Some("k1"), &[]).expect("valid");
         let shown = |node: &config::Node| {
             format!("{} {}", node.name, node.client_listener().expect("a listener").advertised.host)
@@ -135,4 +138,65 @@ fn clients_and_ssh_get_the_addresses() {
             ]
         );
     }
+}
+
+/// The paths of the files below `dir`.
+fn files_below(dir: &Path) -> Vec<String> {
+    let found = Command::new("find").arg(dir).args(["-type", "f", "-printf", "%P\\n"]).output().expect("find");
+    let mut files = Vec::from_iter(String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned));
+    files.sort();
+    files
+}
+
+#[test]
+fn each_node_gets_its_own_files_and_no_other_secret() {
+    let bundle = ["kafka.login", "keystore.p12", "store.password", "truststore.p12", "zookeeper.jaas"];
+    for (name, options) in [("kafka-node.toml", ""), ("a b.toml", ""), ("kafka-node.toml", "--plaintext")] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("it's here").join(name);
+        let said = init(&file, &format!("k1 k2 k3 {options}")).1;
+        let copies = Vec::from_iter(said.lines().filter(|line| line.contains("| ssh ")));
+        assert_eq!(copies.len(), 3, "{said}");
+        // Each host is a directory.
+        let ssh = r#"ssh() { sh -c "$(echo "$2" | sed "s,/etc/kafka-node,$PWD/$1,g")"; }"#;
+        let script = format!("{ssh}\n{}", copies.join("\n"));
+        let copied = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().expect("a shell");
+        assert!(copied.status.success() && copied.stderr.is_empty(), "{copied:?}");
+        for node in ["k1", "k2", "k3"] {
+            let there = dir.path().join(format!("root@{node}"));
+            let own = bundle.iter().filter(|_| options.is_empty()).map(|file| format!("certs/{node}/{file}"));
+            let secrets = Vec::from_iter(own.chain(["cluster.key".to_owned()]));
+            assert_eq!(files_below(&there), [&secrets[..], &["kafka-node.toml".to_owned()]].concat());
+            assert_eq!(text(&there.join("kafka-node.toml")), text(&file));
+            for secret in &secrets {
+                assert_eq!(fs::read(there.join(secret)).ok(), fs::read(file.with_file_name(secret)).ok());
+                assert_eq!(mode(&there.join(secret)) & 0o007, 0, "{secret}");
+            }
+        }
+        assert!(!said.contains(text(&file.with_file_name("cluster.key")).trim()), "{said}");
+    }
+}
+
+#[test]
+fn a_second_attempt_succeeds_and_keeps_the_key_and_the_ca() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, key, certs] = ["a.toml", "cluster.key", "certs"].map(|name| dir.path().join(name));
+    assert!(!init(&file, "k1,k2").0 && files_below(dir.path()).is_empty());
+    // The second bundle cannot be written.
+    fs::create_dir(&certs).and_then(|()| fs::write(certs.join("k2"), "")).expect("written");
+    let (is_done, said) = init(&file, "k1=192.0.2.9 k2=192.0.2.2");
+    assert!(!is_done && said.contains("certs/k2") && !file.exists(), "{said}");
+    let before = [text(&key), text(&certs.join("ca.pem"))];
+    fs::remove_file(certs.join("k2")).expect("removed");
+
+    let (is_done, said) = init(&file, "k1=192.0.2.1 k2=192.0.2.2");
+    assert!(is_done && said.contains("kept the existing"), "{said}");
+    assert_eq!([text(&key), text(&certs.join("ca.pem"))], before);
+    let mut show = Command::new(env!("CARGO_BIN_EXE_kafka-node"));
+    let shown = show.arg("--config").arg(&file).args(["cert", "show", "--json"]).output().expect("kafka-node");
+    let all: serde_json::Value = serde_json::from_slice(&shown.stdout).expect("JSON");
+    assert!(shown.status.success() && !all.to_string().contains("192.0.2.9"), "{all}");
+    let days =
+        Vec::from_iter(all["certificates"].as_array().expect("a list").iter().map(|it| it["days_left"].as_i64()));
+    assert!(days.len() == 3 && days.iter().all(|days| *days > Some(3640)), "{all}");
 }

@@ -80,7 +80,7 @@ pub enum Kafka {
     Four,
 }
 
-/// The options that choose a bed. Without any, it has the cluster that `kafka-node init` makes.
+/// The options that choose a bed. Without any, it has the cluster that `kafka-node init --plaintext` makes.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct BedOptions {
     /// The root file system

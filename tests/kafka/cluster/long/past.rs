@@ -13,7 +13,7 @@ mod upgrades;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 pub use self::subcommands::Meeting;
@@ -36,7 +36,7 @@ pub const PROPERTIES: [(&str, u32); 7] = [
 ];
 const THREE_WEEKS: &str = "log.retention.ms=1814400000";
 const ALL: &str = "40 records";
-/// The user with ACLs for the topic `weeks`, and one without any.
+/// The user with ACLs for the topic `weeks`, and one without.
 const USERS: [&str; 2] = ["app", "stranger"];
 
 /// Call it before the first start.
@@ -96,16 +96,39 @@ impl Past {
     }
 
     fn create_users(&self, bed: &Bed) {
-        for user in USERS {
-            let said = self.run(bed, 1, &format!("cert client {user}"), "Create the user");
-            let [create, allow] = &pastes::in_output(&said)[..] else { panic!("not two commands: {said}") };
-            pastes::run(bed, create);
-            if user == USERS[0] {
-                pastes::run(bed, &allow.replace("TOPIC", "weeks").replace("GROUP", "billing"));
-            }
-        }
+        let [app, stranger] = USERS;
+        self.run(bed, 1, &format!("cert client {app} --topic weeks --group billing"), "created the user app");
+        // The printed command is pasted for a topic that the census does not read.
+        let said = self.run(bed, 1, &format!("cert client {stranger}"), "created the user stranger");
+        let [allow] = &pastes::in_output(&said)[..] else { panic!("not one command: {said}") };
+        pastes::run(bed, &allow.replace("TOPIC", "unused").replace("GROUP", "unused"));
+        self.change_password(bed, app);
         let login = fs::read_to_string(properties_of(bed, USERS[0])).expect("the user's properties");
         fs::write(properties_of(bed, "mistyped"), login.replace("password=\"", "password=\"x")).expect("written");
+    }
+
+    /// Only `--new-password` changes a password.
+    fn change_password(&self, bed: &Bed, user: &str) {
+        let (file, first, command) =
+            (properties_of(bed, user), properties_of(bed, "first"), format!("cert client {user}"));
+        let reads =
+            |file: &Path, wanted| self.expect(bed, &command, &format!("records weeks {}", file.display()), wanted);
+        let is_refused = |why: &str| {
+            let (is_ok, said) = say(bed, 1, &Vec::from_iter(command.split(' ')));
+            assert!(!is_ok && said.contains(why) && said.contains("add --new-password"), "{said}");
+        };
+        self.run(bed, 1, &command, "keeps its password");
+        fs::rename(&file, &first).expect("renamed");
+        is_refused("the user app exists");
+        reads(&first, ALL);
+
+        self.run(bed, 1, &format!("{command} --new-password"), "replaced the password");
+        reads(&file, ALL);
+        reads(&first, "login refused");
+        let current = fs::read(&file).expect("the user's properties");
+        fs::copy(&first, &file).expect("copied");
+        is_refused("has another password");
+        fs::write(&file, current).expect("written");
     }
 
     /// Call it when each broker has the retention of its file.

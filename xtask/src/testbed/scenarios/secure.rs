@@ -110,8 +110,10 @@ fn blocks(page: &str, step: u8) -> Result<Vec<Block<'_>>> {
 fn follow(bed: &Bed<'_>, step: u8) -> Result<()> {
     let (page, begun) = (files::read(bed.task.root.join("docs/guides/security.md"))?, Instant::now());
     for Block { on_every_node, commands } in blocks(&page, step)? {
-        let printed = format!("| sed -n 's/TOPIC/{TOPIC}/; s/GROUP/{GROUP}/; s/^  //p' | bash -e");
-        let commands = commands.replace("cert client app", &format!("cert client app {printed}"));
+        // With ZooKeeper, the command leaves the user to Kafka's tool.
+        let own =
+            format!("--topic {TOPIC} --group {GROUP} | tee /dev/stderr | sed -n '/kafka-configs.sh /p' | bash -e");
+        let commands = commands.replace("--topic orders --group app", &own);
         // The clients of the old port have stopped only a moment ago.
         let commands = commands.replace("apply resume", "apply resume --force");
         let run = |node: Node<'_>| script(node, &commands).map(|_| ());
@@ -164,10 +166,13 @@ fn logins(bed: &Bed<'_>) -> Result<Logins> {
     let (first, store, trust) = (bed.node(1), format!("{CERTS}/truststore.p12"), bed.dir.join("truststore.p12"));
     files::copy(inside(first, &store)?, &trust)?;
     let read = |path: &str| files::read(inside(first, path)?).map(|it| it.replace(&store, &trust.to_string_lossy()));
-    Ok(Logins {
-        admin: read(&format!("{CERTS}/admin.properties"))?,
-        application: read(&format!("{CERTS}/_clients/app.properties"))?,
-    })
+    let (admin, own) =
+        (read(&format!("{CERTS}/admin.properties"))?, read(&format!("{CERTS}/_clients/app.properties"))?);
+    // The clients are those of Kafka 2.6, which read no PEM.
+    let is_trust = |line: &&str| line.starts_with("ssl.truststore.");
+    let lines = own.lines().filter(|line| !is_trust(line)).chain(admin.lines().filter(is_trust));
+    let application = lines.map(|line| format!("{line}\n")).collect();
+    Ok(Logins { admin, application })
 }
 
 /// Fails if the node still has a PLAINTEXT listener, an anonymous super user, or znodes without an ACL.

@@ -64,6 +64,12 @@ pub fn in_guides(bed: &Bed) -> Vec<String> {
     }
     let address = bed.load(1).expect("valid").this_node().address.to_string();
     let for_this_cluster = |command: String| {
+        // The guides are written for a secured cluster. Only that has ACLs.
+        let login = " --command-config /etc/kafka-node/certs/admin.properties";
+        let command = match command.contains("--allow-principal") {
+            true => command,
+            false => command.replace(login, "").replace("--bootstrap-server kafkanode1:9094", &connection(bed)),
+        };
         command
             .replace("--bootstrap-server kafkanode1:9092", &connection(bed))
             .replace("/etc/kafka-node/certs", &certs(bed).display().to_string())

@@ -1,0 +1,99 @@
+//! The files of an application in `_clients`: its password, and ready settings for Java, librdkafka and kcat.
+//!
+//! Absent on purpose: the user and its ACLs, which are in Kafka.
+//!
+//! Effects: through `security::bundles`, reads and writes the files of the directory.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::plan::properties::escape_value;
+use crate::security::file::{is_missing, read_file};
+
+use super::secrets::{PUBLIC_PASSWORD, login_properties};
+use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_directory, pem_of};
+
+const MECHANISM: &str = "SCRAM-SHA-512";
+const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
+
+pub(crate) struct ClientFiles {
+    /// Properties with the CA inside. Later commands read the password here.
+    pub java: PathBuf,
+    /// A JSON object with the CA inside. librdkafka has no file format, but each of its bindings takes a map.
+    pub librdkafka: PathBuf,
+    /// It names the file of the CA, because kcat reads no value of several lines.
+    pub kcat: PathBuf,
+    /// The password, for `kafka-configs.sh --add-config-file`.
+    pub scram: PathBuf,
+}
+
+/// The JAAS entry of a SCRAM user.
+pub(crate) fn scram_login(user: &str, password: &str) -> String {
+    format!("{MODULE} username=\"{user}\" password=\"{password}\";")
+}
+
+impl Directory<'_> {
+    pub fn client_files(&self, user: &str) -> ClientFiles {
+        let file = |kind: &str| self.path.join(CLIENTS).join(format!("{user}.{kind}"));
+        ClientFiles { java: file("properties"), librdkafka: file("json"), kcat: file("kcat"), scram: file("scram") }
+    }
+
+    /// The password that an earlier command has written for `user`.
+    pub fn client_password(&self, user: &str) -> Result<Option<String>> {
+        let file = self.client_files(user).java;
+        if is_missing(&file) {
+            return Ok(None);
+        }
+        let text = String::from_utf8_lossy(&read_file(&file)?).into_owned();
+        let rest = text.split_once(&format!("username=\"{user}\" password=\"")).map(|(_, rest)| rest);
+        match rest.and_then(|rest| rest.split_once('"')) {
+            Some((password, _)) if !password.is_empty() && password.chars().all(|it| it.is_ascii_alphanumeric()) => {
+                Ok(Some(password.to_owned()))
+            }
+            Some(_) | None => {
+                Err(about(&file, "it has no password of kafka-node cert; restore it, or add --new-password"))
+            }
+        }
+    }
+
+    /// Fails unless this directory has a usable CA.
+    pub fn require_authority(&self) -> Result<()> {
+        self.open().map(drop)
+    }
+
+    /// Writes the files of `user`, with the `kept` password or else a new one. Returns the password.
+    pub fn write_client(&mut self, user: &str, kept: Option<String>, servers: &str) -> Result<String> {
+        let (authority, files) = (self.open()?, self.client_files(user));
+        let password = kept.map_or_else(issue::password, Ok)?;
+        let ca = String::from_utf8_lossy(&pem_of(&authority.trusted)).into_owned();
+        let java = format!(
+            "bootstrap.servers={servers}\n{}\
+             # Clients before Kafka 2.7 read no PEM. Give them {TRUST_STORE}, and replace the two lines below by\n\
+             # ssl.truststore.type=PKCS12, ssl.truststore.location=FILE and ssl.truststore.password={PUBLIC_PASSWORD}.\n\
+             ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",
+            login_properties(MECHANISM, &scram_login(user, &password)),
+            escape_value(&ca)
+        );
+        let mut settings = BTreeMap::from([
+            ("bootstrap.servers", servers),
+            ("security.protocol", "SASL_SSL"),
+            ("sasl.mechanism", MECHANISM),
+            ("sasl.username", user),
+            ("sasl.password", &password),
+            // Before 2.0, librdkafka checks no host name by default.
+            ("ssl.endpoint.identification.algorithm", "https"),
+        ]);
+        let lines = String::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}\n")));
+        let kcat = format!("{lines}ssl.ca.location={}\n", self.path.join(CA).display());
+        settings.insert("ssl.ca.pem", &ca);
+        let librdkafka = format!("{:#}\n", serde_json::json!(settings));
+
+        make_directory(&self.path.join(CLIENTS)).map_err(|error| about(self.path, error))?;
+        // The first file has the password from which a repeated command completes the others.
+        self.set(&files.java, &java)?;
+        self.set(&files.librdkafka, &librdkafka)?;
+        self.set(&files.kcat, &kcat)?;
+        self.set(&files.scram, &format!("{MECHANISM}=password={password}\n"))?;
+        Ok(password)
+    }
+}
