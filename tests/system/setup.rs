@@ -60,7 +60,8 @@ fn the_verb_makes_a_machine_ready() {
         stat -c '%n %U:%G %a' /mnt/data /mnt/data/kafka /mnt/data/zookeeper /var/lib/kafka-node /var/cache/kafka-node /run/kafka-node /opt/kafka/libs /opt/kafka/LICENSE
         readlink /opt/kafka
         \"$@\" --yes --json | grep '\"ok\"'
-rm -r /mnt/data
+        stat -c '%n %U:%G %a' kafka-node.toml; chmod 644 kafka-node.toml
+        rm -r /mnt/data
         setpriv --reuid=65534 --regid=65534 --clear-groups \"$@\" --yes && exit 9 || echo \"nobody: $?\"
         test ! -e /mnt/data
     ";
@@ -84,6 +85,7 @@ rm -r /mnt/data
         "/opt/kafka/libs root:root 755",
         "/opt/kafka/LICENSE root:root 644",
         "\nkafka-2.6.0\n",
+        "kafka-node.toml root:kafka 640",
         "\"ok\": true",
         "nothing was changed: run setup as root",
         "nobody: 1",
