@@ -184,7 +184,9 @@ fn a_renewed_root_replaces_the_old_one_and_an_unused_one_may_expire() {
     }
     desk.run("cert trust root.pem", 0, "");
     desk.shell("cmp new.pem certs/ca.pem");
-    desk.run("cert show", 0, "2999  CN=root");
+    // Within the second of its creation, it has all its days.
+    let shown = desk.run("cert show", 0, "");
+    assert!(shown.contains("2999  CN=root") || shown.contains("3000  CN=root"), "{shown}");
     desk.run("cert trust gone.pem", 0, "");
     desk.run("cert show", 0, "CN=gone");
 }
