@@ -33,13 +33,13 @@ fn until_all_certificates(bed: &Bed, what: &str, fact: impl Fn(&Value) -> bool) 
     }
 }
 
-/// Each renewal has more `days` than the last one, which tells their certificates apart.
+/// Each renewal has other `days` than the certificates before it, which tells them apart.
 pub fn renew(bed: &Bed, days: u64) {
     let pids = || Vec::from_iter(bed.nodes().map(|n| pid_of(&bed.status(n), "kafka")));
     let (before, end) = (pids(), now() + days * 24 * 3600);
     cert(bed, &format!("renew --days {days}"), "without a restart");
     until_all_certificates(bed, "serving the new certificates", |it| {
-        it["expires"].as_u64() >= Some(end) && it["problem"].is_null()
+        it["expires"].as_u64().is_some_and(|at| (end..end + 24 * 3600).contains(&at)) && it["problem"].is_null()
     });
     assert_eq!(pids(), before, "a broker was restarted");
 }
