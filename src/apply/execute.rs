@@ -30,6 +30,7 @@ use crate::workflow::Round;
 use crate::workflow::setup::{NodeSetup, RootUnit};
 use crate::workflow::worker::{self, Outcome};
 
+use super::contradiction;
 use super::document::{ApplyDoc, Change, EDITED};
 use super::irreversible;
 use super::securing::node as securing;
@@ -121,6 +122,10 @@ impl Site for RealSite<'_> {
         outcome: &mut Outcome,
     ) -> Result<Round, String> {
         let (config, store) = (self.config, self.store);
+        // The supervisor may not have loaded the files yet.
+        if contradiction::of(action, config).is_some() {
+            contradiction::of(action, &files(config)?).map_or(Ok(()), Err)?;
+        }
         let waits = match action {
             Action::SameFiles if files(config)?.fingerprint == change.fingerprint => None,
             Action::SameFiles => return Ok(Round::Outdated(EDITED.to_owned())),

@@ -4,6 +4,7 @@
 
 pub mod begin;
 pub mod cluster_facts;
+pub mod contradiction;
 pub mod document;
 pub mod forgotten;
 pub mod irreversible;

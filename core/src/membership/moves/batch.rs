@@ -33,6 +33,11 @@ pub(super) enum Phase {
     Obsolete,
 }
 
+/// Whether a partition has as many replicas after a move as before. That is checked again before a stored move starts.
+fn keeps_copies(from: &[BrokerId], to: &[BrokerId]) -> bool {
+    to.len() >= from.len() && set(to).len() == to.len()
+}
+
 impl Transfer {
     /// `None` for a move that would lower the replication factor, or whose replica does not exist yet.
     pub(super) fn of(planned: &Move, observed: &Observed) -> Option<Transfer> {
@@ -40,8 +45,9 @@ impl Transfer {
         let partition = observed.layout.partitions.get(*position)?;
         let (of, from) = ((partition.topic.clone(), partition.index), partition.replicas.clone());
         match planned {
-            Move::Replicas { to, .. } => (to.len() >= from.len() && set(to).len() == to.len())
-                .then(|| Transfer::Replicas { of, from, to: to.clone() }),
+            Move::Replicas { to, .. } => {
+                keeps_copies(&from, to).then(|| Transfer::Replicas { of, from, to: to.clone() })
+            }
             Move::Directory { broker, to, .. } => {
                 let from = observed.directory(*position, *broker)?.clone();
                 Some(Transfer::Directory { of, broker: *broker, from, to: to.clone() })
@@ -87,7 +93,7 @@ impl Transfer {
                 (Some(target), _) if set(target) == set(to) => Phase::Running,
                 (Some(_), _) | (None, None) => Phase::Obsolete,
                 (None, Some(it)) if it.replicas == *to => Phase::Complete,
-                (None, Some(it)) if it.replicas == *from => Phase::Pending,
+                (None, Some(it)) if it.replicas == *from && keeps_copies(from, to) => Phase::Pending,
                 // A plan that counted both the old and the new replicas would raise the replication factor. If all of
                 // them are in sync, an operator has done that.
                 (None, Some(it))
