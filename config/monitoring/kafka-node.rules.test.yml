@@ -216,7 +216,7 @@ tests:
         exp_alerts:
           - exp_labels: {"severity": "warning"}
             exp_annotations:
-              summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"
+              summary: "a document that the nodes share is damaged or forged; run kafka-node why on any node for the command that repairs it"
               runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkanodedocumentdamaged"
   - interval: 1m
     input_series:

@@ -100,10 +100,10 @@ groups:
           summary: "{{ $labels.instance }} has not released the maintenance lock for 30 minutes: no other node can reboot; run kafka-node why on that node for the reason"
           runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkanodelockheld"
       - alert: KafkaNodeDocumentDamaged
-        expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason="document-damaged"}) > 60
+        expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason=~"document-damaged|order-unproven"}) > 60
         labels: {severity: warning}
         annotations:
-          summary: "a document that the nodes share is damaged; run kafka-node why on any node for the command that repairs it"
+          summary: "a document that the nodes share is damaged or forged; run kafka-node why on any node for the command that repairs it"
           runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkanodedocumentdamaged"
       - alert: KafkaDiskFills
         # Retention makes a saw-tooth, so the lowest free space must fall at that rate too.

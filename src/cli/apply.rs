@@ -24,7 +24,7 @@ use crate::apply::unchecked::{Approval, WAY_ON};
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
 use crate::config::Config;
 use crate::diagnosis::overrides::{self, Overridden};
 use crate::machine::chosen_logins;
@@ -40,6 +40,7 @@ use super::common::{
     agrees, confirm, confirm_irreversible, fail, is_interactive, log_change, now, print, user_and_node, with_store,
 };
 use super::display::progress::{End, Screen, online};
+use super::key::{also_unproven, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
@@ -149,7 +150,7 @@ enum ApplyVerb {
         #[arg(long)]
         allow_irreversible: bool,
     },
-    /// Remove a damaged plan
+    /// Remove a plan that is damaged, or has no proof
     ///
     /// Throttles of its moves stay in the cluster. Fails if the plan is intact, or if a later kafka-node wrote it.
     Reset(ResetArgs),
@@ -181,6 +182,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         let (tell, agrees_to) = (|text: &str| first.tell(text), |plan: &_| first.agrees_to(plan));
         let planner = RealPlanner { config, store, tell: &tell, agrees_to: &agrees_to };
         let command = Command { config, documents: store, planner: &planner, by: user_and_node(config) };
+        let lenient = store.trusting(Trust::Any);
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
                 return begin(&command, args, start, job.clone(), &first).await.unwrap_or_else(|error| match error {
@@ -211,12 +213,13 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
             },
             Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
             Some(ApplyVerb::Abort { allow_irreversible }) => {
-                match may_abort(config, store, *allow_irreversible).await {
+                match may_abort(config, &lenient, *allow_irreversible).await {
                     Ok(()) => (Order::Abort, None),
                     Err(error) => return first.failed(&error),
                 }
             }
         };
+        let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
         if let Err(error) = command.order(order, throttle).await {
             return first.failed(&error);
         }
@@ -303,6 +306,7 @@ async fn begin(
             }
         }
     }
+    require_key(config, command.documents).await?;
     tell("every node compares its configuration with what runs");
     // A person who is asked, or only looks, decides about a change that has failed or was aborted.
     let retries = start.retry || !start.yes || start.dry_run;
@@ -488,7 +492,8 @@ fn has_left(node: &str) -> String {
 }
 
 async fn status(config: &Config, store: &Store, json: bool) -> Exit {
-    let (doc, roll) = match store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await {
+    let read = async |store: &Store| store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await;
+    let (doc, roll) = match also_unproven(store, read).await {
         Ok(read) => read,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the change: {error}")),
     };
@@ -528,7 +533,7 @@ async fn follow(config: &Config, store: &Store, id: Option<&str>, until_pause: b
         // The change may have replaced the login with which this command has begun.
         if read.is_err()
             && let Some(now) = chosen_logins::changed_since(config)
-            && let Some(former) = with_new_login.replace(Store::of(&now))
+            && let Some(former) = with_new_login.replace(Store::of(&now).trusting(Trust::ProvenOrFinished))
         {
             former.close().await;
         }

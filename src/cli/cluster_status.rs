@@ -180,6 +180,9 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
     if let Some(order) = &status.view.cluster_stop {
         text.push_str(&format!("all nodes are stopping: {order}\n"));
     }
+    if status.view.all_power_off {
+        text.push_str("a power-off skips the safety check, because all machines were powering off\n");
+    }
     text.extend(status.view.damaged.iter().map(|damage| format!("damaged: {damage}\n")));
     text
 }

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub(super) use crate::cluster::documents::identity::wall_clock as now;
-use crate::cluster::store::Store;
+use crate::cluster::store::{Store, Trust};
 use crate::config::Config;
 use crate::logs::{events, oneshot};
 use crate::machine::host::as_root;
@@ -216,7 +216,7 @@ pub(super) fn block_on(work: impl Future<Output = Exit>) -> Exit {
 /// Runs `work` with the store of shared documents. The store connects at the first request and disconnects at the end.
 pub(super) fn with_store(config: &Config, work: impl AsyncFnOnce(&Store) -> Exit) -> Exit {
     block_on(async {
-        let store = Store::of(config);
+        let store = Store::of(config).trusting(Trust::ProvenOrFinished);
         let exit = work(&store).await;
         store.close().await;
         exit

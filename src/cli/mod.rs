@@ -28,6 +28,7 @@ mod history;
 mod import;
 mod init;
 mod irreversible;
+mod key;
 mod lock;
 mod logs;
 mod long_work;
@@ -302,6 +303,17 @@ Exit codes:
   1   refused or failed; show: there is no bundle, or a certificate is unusable
   69  client: the cluster does not respond")]
     Cert(cert::CertArgs),
+    /// Check, create or replace the key with which your orders are signed
+    ///
+    /// roll, apply, upgrade and stop --cluster need the same cluster.key on all nodes, unless [security] enabled has
+    /// secured the cluster. init creates it. Without a subcommand, this compares the keys of the nodes that run.
+    #[command(after_help = "\
+Exit codes:
+  0   done, or nothing to do
+  1   refused or failed; or a node lacks the key
+  2   adopt: no terminal to ask for confirmation, and no --yes
+  69  the cluster does not respond")]
+    Key(key::KeyArgs),
     /// Create the configuration from an existing Kafka installation
     ///
     /// Reads the running JVMs and their properties files; for a stopped service, its systemd unit. Prints the
@@ -581,6 +593,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::SetupUnit => setup_unit::serve(line.source.resolve()),
         Command::SetupDirectories => setup_directories::create(line.source.resolve()),
         Command::Cert(args) => cert::cert(&line.source.resolve(), &args),
+        Command::Key(args) => key::key(&line.source, &args),
         Command::Import(args) => import::import(args),
         Command::Takeover(args) => {
             with_config(&line.source, |config| takeover::takeover(&config, &line.source.resolve().path, args))

@@ -15,7 +15,7 @@ use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store};
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
 use crate::config::Config;
 use crate::machine::background::spawn_blocking;
 use crate::model::{Awaited, NodeName, Priority, RollVerb, Span, WorkCommand};
@@ -28,6 +28,7 @@ use super::Exit;
 use super::common::{confirm, fail, is_interactive, log_change, now, print, print_remark, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::irreversible::{self, Consent};
+use super::key::{also_unproven, require_key};
 use super::reset::{ResetArgs, reset};
 
 /// Arguments of `kafka-node roll`.
@@ -62,7 +63,7 @@ Exit codes:
     Resume,
     /// End after the current node
     Abort,
-    /// Replace a damaged plan by an aborted one
+    /// Replace a plan that is damaged, or has no proof, by an aborted one
     ///
     /// Also aborts an upgrade in progress. Fails if the plan is intact, or if a later kafka-node wrote it.
     Reset(ResetArgs),
@@ -114,14 +115,17 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
         Roll::Reload(args) => begin(config, store, RollVerb::Reload, args).await,
         Roll::Status(args) if args.watch => follow(config, store, None).await,
         Roll::Status(args) => status(store, json || args.json).await,
-        Roll::Pause => change(config, store, "pause", RollDoc::pause).await,
+        Roll::Pause => change(config, &store.trusting(Trust::Any), "pause", RollDoc::pause).await,
         Roll::Resume => change(config, store, "resume", |roll, _| roll.resume()).await,
-        Roll::Abort => change(config, store, "abort", RollDoc::abort).await,
+        Roll::Abort => change(config, &store.trusting(Trust::Any), "abort", RollDoc::abort).await,
         Roll::Reset(args) => reset(config, store, Resettable::Roll, args).await,
     })
 }
 
 async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs) -> Exit {
+    if let Err(error) = require_key(config, store).await {
+        return fail(Exit::No, &error.to_string());
+    }
     let (view, online) = tokio::join!(read_snapshot(config, SAFETY_LIMIT), store.presences(REQUEST_TIMEOUT));
     let names: Vec<NodeName> =
         config.nodes.iter().map(|node| node.name.clone()).filter(|name| !view.left.contains(name)).collect();
@@ -220,6 +224,7 @@ fn check_this_node(next: Config, verb: RollVerb) -> Result<Vec<String>, String> 
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
     let upgrade = match store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
+        Err(error) if error.is_unproven() => return Some(error.to_string()),
         Err(error) => {
             return Some(format!(
                 "cannot read whether an upgrade of Kafka is in progress: {error}; check that the cluster responds: kafka-node status --cluster"
@@ -244,7 +249,7 @@ fn describe_verb(verb: RollVerb) -> &'static str {
 }
 
 async fn status(store: &Store, json: bool) -> Exit {
-    let roll = match store.read_roll(REQUEST_TIMEOUT).await {
+    let roll = match also_unproven(store, async |store| store.read_roll(REQUEST_TIMEOUT).await).await {
         Ok(roll) => roll,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),
     };

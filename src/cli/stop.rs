@@ -34,6 +34,7 @@ use super::can_reboot::{causes, denial_lines};
 use super::common::{
     block_on, confirm, fail, interrupted, is_interactive, log_change, print, print_or_log, user_and_node, with_store,
 };
+use super::key::require_key;
 use super::status::describe_control_error;
 use super::{Exit, reset};
 
@@ -153,6 +154,9 @@ fn cluster(config: &Config, args: &StopArgs) -> Exit {
 }
 
 async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes: bool) -> Exit {
+    if let Err(error) = require_key(config, store).await {
+        return fail(Exit::No, &format!("{error}\n  help: or run on each node: systemctl stop kafka-node"));
+    }
     let online = match await_supervisors(config, store).await {
         Ok(online) => online,
         Err(error) => {

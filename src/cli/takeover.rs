@@ -9,6 +9,7 @@ use clap::Args;
 
 use crate::apply::irreversible::listing;
 use crate::apply::unchecked::Approval;
+use crate::cluster::documents::keys;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::snapshot::plain;
 use crate::cluster::store::topic_settings::note_for_takeover;
@@ -16,6 +17,7 @@ use crate::config::{ChosenDefault, Config};
 use crate::diagnosis::supervision;
 use crate::machine::host::as_root;
 use crate::model::Denial;
+use crate::security::cluster_key::KeyFiles;
 use crate::setup::{report_only_drop_in, write_report_only};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::procedure::{Problem, Takeover};
@@ -107,6 +109,9 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
         Reporting::Offer if !args.back && offer_reporting(args) => Some(report_only_drop_in(file)),
         Reporting::Offer | Reporting::Settled => None,
     };
+    if !args.back && KeyFiles::of(config).read().is_empty() {
+        print(&format!("note: roll, apply, upgrade and stop --cluster need a key: {}", keys::CREATE));
+    }
     let writing = drop_in.iter().map(|path| format!("write {}, so that the actions only report", path.display()));
     let steps = writing.chain(takeover.steps().map(ToString::to_string));
     print(&format!("steps:\n{}", steps.map(|step| format!("  {step}\n")).collect::<String>()));

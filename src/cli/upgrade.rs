@@ -16,7 +16,7 @@ use crate::apply::document::ApplyDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, Store, StoreError};
+use crate::cluster::store::{Procedure, Store, StoreError, Trust};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{ObjectionCode, systemd_span};
@@ -31,6 +31,7 @@ use crate::workflow::{CommandError, exclusion};
 use super::common::{confirm, fail, interrupted, log_change, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::irreversible::{self, Consent};
+use super::key::{also_unproven, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
@@ -109,7 +110,7 @@ enum UpgradeVerb {
     },
     /// End after the current node; every node keeps its release
     Abort,
-    /// Remove a damaged plan; every node keeps its release
+    /// Remove a plan that is damaged, or has no proof; every node keeps its release
     ///
     /// Afterwards --to continues an upgrade, but --back is impossible. Fails if the plan is intact, if a later
     /// kafka-node wrote it, or during a rolling restart of the upgrade.
@@ -154,6 +155,9 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             },
             None if !begins => return status(config, store, args.json).await,
             None => {
+                if let Err(error) = require_key(config, store).await {
+                    return terminal.fail(error);
+                }
                 if let Err(error) = exclusion::check::<ApplyDoc>(store).await {
                     return terminal.fail(error);
                 }
@@ -200,6 +204,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                 return exit;
             }
         };
+        let lenient = store.trusting(Trust::Any);
+        let command = Command { store: if order.needs_proof() { store } else { &lenient }, ..command };
         if let Err(error) = command.order(order).await {
             return terminal.fail(error);
         }
@@ -298,7 +304,7 @@ async fn confirm_final_step(store: &Store, yes: bool) -> Result<bool, Exit> {
 }
 
 async fn status(config: &Config, store: &Store, json: bool) -> Exit {
-    let (mut doc, roll) = match read(store).await {
+    let (mut doc, roll) = match also_unproven(store, read).await {
         Ok(read) => read,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the upgrade: {error}")),
     };

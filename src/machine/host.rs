@@ -103,6 +103,12 @@ fn or_replaced(config: &Config, mut chosen: Release) -> Release {
     chosen
 }
 
+/// Whether an upgrade can choose this version of Kafka.
+pub(crate) fn has_release(config: &Config, kafka: &str) -> bool {
+    let kafka = or_replaced(config, Release { kafka: kafka.to_owned(), ..Release::default() }).kafka;
+    release_in(&home_of(config, &kafka)) == Some(kafka)
+}
+
 /// As [`facts`], as if an upgrade had chosen `release` for this node; `None` stands for the release in `[kafka] home`.
 pub fn facts_of_release(config: &Config, root: &HostRoot, release: Option<Release>) -> Result<HostFacts, HostError> {
     let kafka = installed(config, release)?;

@@ -121,6 +121,7 @@ pub(super) struct EventLoop {
 }
 
 /// What woke the loop.
+#[expect(clippy::large_enum_variant, reason = "few exist at a time, and none is stored")]
 enum Wakeup {
     Event(Event),
     Signal(SignalRequest),

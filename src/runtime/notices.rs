@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
 use crate::client::zookeeper::fence;
+use crate::cluster::store::stop_order::of_power_off;
 use crate::cluster::watch::certificates::zookeeper_identity;
 use crate::cluster::watch::controllers;
 use crate::logs::deeds;
@@ -30,7 +31,7 @@ impl Probes {
     /// needs no second one.
     pub fn notify_nodes(&self, action: Action) {
         let name = self.plan.config.this_node().name.clone();
-        let (by, because) = (format!("kafka-node of {name}"), "all machines are powering off".to_owned());
+        let (by, because) = of_power_off(name.as_str());
         let notification = match action {
             Action::ReleaseToken => Notification::ReleaseToken,
             Action::WithdrawClusterStop => Notification::WithdrawClusterStop,

@@ -25,7 +25,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
-use crate::cluster::store::Store;
+use crate::cluster::store::{Notary, Store};
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
@@ -70,6 +70,7 @@ pub struct Probes {
     /// permission to restart a hung service).
     pub(super) session: Arc<ZooKeeperSession>,
     topic: Option<Arc<Store>>,
+    notary: Arc<Notary>,
     /// The KRaft controllers, if the broker uses them.
     controllers: Option<Arc<Controllers>>,
     /// The KRaft controllers, if the broker does not use them yet, but this node already has one.
@@ -125,6 +126,7 @@ impl Probes {
             identity: NodeIdentity::here(config, life).map(Arc::new),
             session: Arc::new(ZooKeeperSession::of_supervisor(config.with_zookeeper().unwrap_or(config))),
             topic: topic_of(config),
+            notary: Notary::of(config),
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),
             check,
@@ -322,6 +324,7 @@ impl Probes {
             plan,
             session,
             topic: self.topic.clone(),
+            notary: Arc::clone(&self.notary),
             controllers: self.controllers.clone(),
             identity,
             child: self.child.clone(),
@@ -345,7 +348,7 @@ impl Probes {
 
     /// Whether this node's broker leads the topic of the presences, as last read.
     pub(super) fn leads_presences(&self) -> bool {
-        matches!(self.topic.as_deref(), Some(Store::Topic(topic)) if topic.leads_presences())
+        self.topic.as_deref().is_some_and(Store::leads_presences)
     }
 
     /// The KRaft controllers, if the cluster has no ZooKeeper.

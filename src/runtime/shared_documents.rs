@@ -22,7 +22,7 @@ use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::OTHER_REPLY;
 use crate::cluster::safety::failover::needs_no_turn;
-use crate::cluster::store::{Store, StoreError};
+use crate::cluster::store::{Notary, Store, StoreError};
 use crate::cluster::watch::controllers::Controllers;
 use crate::config::Config;
 use crate::machine::background::spawn_blocking;
@@ -35,7 +35,7 @@ use crate::supervisor::policy::TOKEN_FRESH;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 use crate::upgrade::kraft::logins;
 use crate::upgrade::stages::document::UpgradeDoc;
-use crate::upgrade::work::choose::choose;
+use crate::upgrade::work::choose::{choose, may_enter};
 
 use super::child::Child;
 use super::event_loop::{Before, SuccessorCheck};
@@ -115,6 +115,8 @@ pub(super) struct SharedDocuments {
     pub session: Option<Arc<ZooKeeperSession>>,
     /// The store of a cluster without ZooKeeper, with its connections and what it has read.
     pub topic: Option<Arc<Store>>,
+    /// For the requests through `session`.
+    pub notary: Arc<Notary>,
     pub controllers: Option<Arc<Controllers>>,
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
@@ -258,7 +260,7 @@ impl SharedDocuments {
 
     async fn send(&self, request: SharedRequest) -> Result<SharedReply, String> {
         if let Some(session) = self.session.as_ref().filter(|session| !session.is_left()) {
-            let store = Store::ZooKeeper(Arc::clone(session));
+            let store = Store::in_session(Arc::clone(session), Arc::clone(&self.notary));
             let reply = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
             // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a
             // child process completes their move.
@@ -361,6 +363,9 @@ async fn record_step(
     {
         return MarkOutcome::Refused(reason);
     }
+    if let Err(reason) = may_enter(config, &release).await {
+        return MarkOutcome::Refused(reason);
+    }
     let before = chosen_release(config);
     if let Err(error) = choose(config, Some(release)).await {
         return MarkOutcome::Refused(format!("cannot write {}: {error}", chosen_file(config).display()));
@@ -429,10 +434,12 @@ mod tests {
             upgrade: None,
             change: None,
             damaged: Vec::new(),
+            unproven: Vec::new(),
             awaited: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             watchdog_off: None,
         };
         let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;

@@ -4,7 +4,6 @@
 pub(crate) mod access;
 pub(crate) mod bundles;
 pub(crate) mod chain;
-
 pub mod cluster_key;
 mod der;
 pub(crate) mod file;

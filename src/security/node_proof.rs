@@ -13,7 +13,7 @@
 //! Effects: through `file`, reads the logins.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ring::digest::SHA256_OUTPUT_LEN;
 use ring::hmac::{self, HMAC_SHA256, Key};
@@ -31,6 +31,9 @@ use super::jaas::property_login;
 /// Keeps these tags apart from any other use of the passwords.
 const PURPOSE: &[u8] = b"kafka-node stand-in 1";
 
+/// A node has at most five secrets, while its passwords change.
+const MOST_TAGS: usize = 8;
+
 pub(crate) type Nonce = [u8; 32];
 
 pub(crate) fn nonce() -> Option<Nonce> {
@@ -42,14 +45,23 @@ pub(crate) fn nonce() -> Option<Nonce> {
 pub(crate) struct NodePasswords(BTreeSet<String>);
 
 impl NodePasswords {
-    /// Those that are in effect, and those of the bundle. A node has them before it demands proofs itself, because
-    /// another one may be a phase ahead. Blocks.
+    /// Blocks.
     pub(crate) fn of(config: &Config) -> NodePasswords {
+        NodePasswords::in_files(&NodePasswords::files(config))
+    }
+
+    /// The logins that are in effect, and those of the bundle. A node has them before it demands proofs itself, because
+    /// another one may be a phase ahead.
+    pub(super) fn files(config: &Config) -> Vec<PathBuf> {
         if !config.security.enabled && config.security.phase == SecurityPhase::Open {
-            return NodePasswords::default();
+            return Vec::new();
         }
+        vec![config.security.bundle.join(KAFKA_LOGIN), chosen_logins::file(config)]
+    }
+
+    /// Blocks.
+    pub(super) fn in_files(files: &[PathBuf]) -> NodePasswords {
         let text = |file: &Path| String::from_utf8(read_file(file).ok()?).ok();
-        let files = [config.security.bundle.join(KAFKA_LOGIN), chosen_logins::file(config)];
         NodePasswords::in_logins(files.iter().filter_map(|file| text(file)))
     }
 
@@ -69,10 +81,42 @@ impl NodePasswords {
         NodePasswords(passwords)
     }
 
+    /// These, and a secret that is as good as a password.
+    pub(super) fn with(mut self, secret: Option<String>) -> NodePasswords {
+        self.0.extend(secret);
+        self
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// One tag of `parts` for each password.
+    pub(super) fn tags(&self, parts: &[&[u8]]) -> Vec<u8> {
+        let covered = joined(parts);
+        self.keys().take(MOST_TAGS).flat_map(|key| hmac::sign(&key, &covered).as_ref().to_vec()).collect()
+    }
+
+    /// Whether one of the `tags` is right.
+    pub(super) fn fit(&self, parts: &[&[u8]], tags: &[u8]) -> bool {
+        let covered = joined(parts);
+        let each = || tags.chunks(SHA256_OUTPUT_LEN).take(MOST_TAGS);
+        self.keys().any(|key| each().any(|tag| hmac::verify(&key, &covered, tag).is_ok()))
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        self.0.iter().map(|password| Key::new(HMAC_SHA256, password.as_bytes()))
+    }
+
     /// For talks with the supervisor that listens in place of `role` on `node`. `None` without a password.
     pub(crate) fn seal(&self, node: &NodeName, role: Role) -> Option<Seal> {
         (!self.0.is_empty()).then(|| Seal { passwords: self.clone(), asked: format!("{role} on {node}") })
     }
+}
+
+/// Each part follows its length, so that no two lists of parts give the same bytes.
+fn joined(parts: &[&[u8]]) -> Vec<u8> {
+    parts.iter().flat_map(|part| [&(part.len() as u64).to_be_bytes()[..], part].concat()).collect()
 }
 
 /// What both sides know before they talk.
@@ -98,40 +142,23 @@ pub(crate) enum Direction {
 impl Talk<'_> {
     /// The number of tags in one byte, the tags, and `message`.
     pub(crate) fn sign(&self, direction: Direction, message: &[u8]) -> Vec<u8> {
-        let covered = self.covered(direction, message);
-        let (mut count, mut tags) = (0_u8, Vec::new());
-        for key in self.keys().take(u8::MAX.into()) {
-            count += 1;
-            tags.extend_from_slice(hmac::sign(&key, &covered).as_ref());
-        }
-        [&[count], tags.as_slice(), message].concat()
+        let tags = self.seal.passwords.tags(&self.covered(direction, message));
+        [&[(tags.len() / SHA256_OUTPUT_LEN) as u8], tags.as_slice(), message].concat()
     }
 
     /// The message in `signed`, if one of its tags is right.
     pub(crate) fn verify<'a>(&self, direction: Direction, signed: &'a [u8]) -> Option<&'a [u8]> {
         let (count, rest) = signed.split_first()?;
         let (tags, message) = rest.split_at_checked(usize::from(*count) * SHA256_OUTPUT_LEN)?;
-        let covered = self.covered(direction, message);
-        let fits = |key: Key| tags.chunks(SHA256_OUTPUT_LEN).any(|tag| hmac::verify(&key, &covered, tag).is_ok());
-        self.keys().any(fits).then_some(message)
+        self.seal.passwords.fit(&self.covered(direction, message), tags).then_some(message)
     }
 
-    fn keys(&self) -> impl Iterator<Item = Key> {
-        self.seal.passwords.0.iter().map(|password| Key::new(HMAC_SHA256, password.as_bytes()))
-    }
-
-    /// Each part follows its length, so that no two lists of parts give the same bytes.
-    fn covered(&self, direction: Direction, message: &[u8]) -> Vec<u8> {
+    fn covered<'a>(&'a self, direction: Direction, message: &'a [u8]) -> [&'a [u8]; 6] {
         let direction: &[u8] = match direction {
             Direction::Request => b"request",
             Direction::Reply => b"reply",
         };
-        let mut bytes = Vec::new();
-        for part in [PURPOSE, direction, self.seal.asked.as_bytes(), &self.of_asker, &self.of_stand_in, message] {
-            bytes.extend((part.len() as u64).to_be_bytes());
-            bytes.extend_from_slice(part);
-        }
-        bytes
+        [PURPOSE, direction, self.seal.asked.as_bytes(), &self.of_asker, &self.of_stand_in, message]
     }
 }
 

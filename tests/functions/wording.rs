@@ -70,6 +70,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         ResumeAwaited(Awaited::AfterFirstNode(WorkCommand::Roll)),
         LockHeld { healthy_for: since, settle: since },
         DocumentDamaged { text: text() },
+        OrderUnproven { text: text() },
         ControlledShutdown { since, drain: None },
         MemberStopping { role, since },
         KernelToEnd { since },

@@ -8,6 +8,7 @@ mod claims;
 mod exporter;
 mod kraft;
 mod long;
+mod orders;
 #[path = "../support/terminal.rs"]
 mod pseudo_terminal;
 mod rest;

@@ -13,6 +13,7 @@ mod builder;
 mod cluster;
 mod hsperf;
 mod jaas;
+mod keyed;
 mod moves;
 mod names;
 mod pause;

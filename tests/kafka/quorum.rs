@@ -188,10 +188,7 @@ async fn exchange(store: &Store, node: &NodeName) -> SharedState {
 /// The same with znodes is in `tests/kafka/zookeeper`.
 async fn documents_are_shared_in_a_topic() {
     let nodes = ["kafkanode1", "kafkanode2"].map(NodeName::new);
-    let store = |node: &NodeName| {
-        let config = config::read(&[("test".to_owned(), CONFIG)], Some(node.as_str()), &[]);
-        Store::of(&config.unwrap_or_else(|error| panic!("{error}")))
-    };
+    let store = |node: &NodeName| Store::of(&crate::keyed::config(CONFIG, node.as_str()));
     let [one, two] = nodes.each_ref().map(store);
     let [first, second] = &nodes;
     // The first request creates the topic.

@@ -11,6 +11,7 @@ mod fencing;
 mod isr;
 mod lock;
 mod obstacles;
+mod proofs;
 mod proxy;
 mod released;
 mod removed_directory;

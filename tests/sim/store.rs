@@ -11,8 +11,8 @@ use kafka_node_core::cluster::safety::verdict::{
     self, BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };
 use kafka_node_core::model::{
-    ClusterStop, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SafetyOutcome, SharedOutcome,
-    SharedState, SystemOutcome, TokenOutcome, Witness,
+    Binds, ClusterStop, LockSeen, MarkOutcome, PartitionSeen, Presence, QuorumAnswer, RollTask, SafetyOutcome,
+    SharedOutcome, SharedState, SystemOutcome, TokenOutcome, Witness,
 };
 use kafka_node_core::supervisor::{Event, Probe};
 
@@ -213,7 +213,8 @@ impl World {
             let [_, boot, instance] = self.identity(node);
             roll.task_of(&name(node), &boot, &instance)
         });
-        let cluster_stop = self.store.cluster_stop.map(|number| ClusterStop { number, text: number.to_string() });
+        let cluster_stop =
+            self.store.cluster_stop.map(|number| ClusterStop { number, text: number.to_string(), binds: Binds::All });
         SharedOutcome::Seen(SharedState {
             lock,
             roll,
@@ -223,9 +224,11 @@ impl World {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             watchdog_off: None,
         })
     }

@@ -18,7 +18,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
-use crate::membership::moves::{Memory, Mode, Moving};
+use crate::membership::moves::{DEFAULT_THROTTLE, Memory, Mode, Moving};
 use crate::membership::placement::Job;
 use crate::model::documents::APPLY;
 use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, WorkKind, WorkTask, released_texts};
@@ -149,6 +149,26 @@ impl Procedure for ApplyDoc {
             Some(it) if it.job().is_some() && it.is_active(None) || secures(it) => json::render_as(JOB_FORMAT, self),
             Some(_) | None => json::render(self),
         }
+    }
+
+    fn as_finished(&self) -> Option<ApplyDoc> {
+        let sets_up = self.survey.as_ref().is_some_and(|survey| survey.sets_up.is_some());
+        let has_work = self.change.as_ref().is_some_and(|change| change.is_active(None));
+        let mut doc = (!sets_up && !has_work).then(|| self.without_question())?;
+        // The next change would continue these moves.
+        if let Some(change) = &mut doc.change {
+            change.throttle = DEFAULT_THROTTLE;
+            for stage in change.flow.stages.iter_mut().skip(change.flow.done) {
+                if let Stage::Move { goal } = stage {
+                    goal.fill.clear();
+                }
+            }
+        }
+        Some(doc)
+    }
+
+    fn next_roll(&self) -> Option<String> {
+        self.flow().filter(|flow| !flow.is_over(None)).map(Workflow::roll_id)
     }
 
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<ChangeSeen> {

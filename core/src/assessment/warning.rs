@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::documents::keys::Outsider;
 use crate::cluster::documents::presence::OVERDUE;
-use crate::model::{CLUSTER_STOP, SafetyMessage, Shortage, Span};
+use crate::model::{CLUSTER_STOP, ObjectionCode, SafetyMessage, Shortage, Span};
 
 use super::{OFFLINE, UNREAD};
 
@@ -106,6 +107,10 @@ impl Warning {
     /// `text` names the node whose clock differs.
     pub fn of_clock(text: &str) -> Warning {
         Warning::new(Level::Warning, "clock-differs", text, "correct it, and check the time service there")
+    }
+
+    pub fn of_key(Outsider { node, text, remedy }: Outsider) -> Warning {
+        Warning { nodes: vec![node], ..Warning::new(Level::Warning, ObjectionCode::KeyDiffers.as_str(), text, remedy) }
     }
 
     pub(super) fn of_shortage(Shortage { code, text, remedy }: &Shortage) -> Warning {

@@ -374,7 +374,7 @@ impl Automatic {
                 name: "ordered-reboot",
                 trigger: "kafka-node roll reboot was run on any node, and it is this node's turn",
                 effect: "reboots this machine, when the safety check allows it",
-                worst_case: "in a cluster without [security], any host that reaches Kafka can reboot all machines in turn",
+                worst_case: "whoever has the key for orders, such as the user kafka on any node, can reboot all machines in turn",
                 budget: Budget::Own("once for each rolling restart"),
                 switch: Switch::Own,
             },

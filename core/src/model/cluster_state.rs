@@ -124,6 +124,9 @@ pub struct NodeFacts {
     /// The action `finish-upgrade` only reports on this node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withholds_finish: bool,
+    /// A fingerprint of each key with which it proves orders. `None` if its release knows no proofs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
 }
 
 /// The last time in which a broker did not serve, in milliseconds since 1970.
@@ -251,13 +254,22 @@ pub struct SharedState {
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,
+    /// The same for the orders that this node ignores, because they have no proof.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<String>,
     /// The switch that turns the watchdog off on all nodes. Its time may be over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_off: Option<Box<WatchdogOff>>,
     /// The actions that only report on all nodes. Their time may be over.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions_off: Vec<super::ActionOff>,
+    /// A client may have removed or shortened one of these switches.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub are_switches_unproven: bool,
 }
+
+/// The reason in an order to stop all nodes that no person has given.
+pub const ALL_POWER_OFF: &str = "all machines are powering off";
 
 /// The reason in a lock that a node takes because its machine powers off.
 pub const LOCK_FOR_POWER_OFF: &str = "power-off";
@@ -331,6 +343,20 @@ pub struct ClusterStop {
     /// Who gave the order, why and when.
     #[serde(rename = "words")]
     pub text: String,
+    #[serde(default)]
+    pub binds: Binds,
+}
+
+/// The nodes for which an order to stop all nodes counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Binds {
+    #[default]
+    All,
+    /// A node has concluded from the presences that all machines power off. Those have no proof, so each node must
+    /// know that of its own machine.
+    PoweringOff,
+    /// The order has no proof.
+    Nobody,
 }
 
 /// The result of the safety check: whether this node may stop.

@@ -65,8 +65,8 @@ pub use awaited::{Awaited, WorkCommand};
 pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{
-    ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts, Presence, RollTask,
-    RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
+    ALL_POWER_OFF, Binds, ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts,
+    Presence, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
 pub(crate) use denial::MOST_NAMED;
 pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};

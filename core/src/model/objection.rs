@@ -44,6 +44,8 @@ codes! {
     // The nodes.
     NodeSilent: "node-silent",
     NodeTooOld: "node-too-old",
+    KeyMissing: "key-missing",
+    KeyDiffers: "key-differs",
     NodeRefuses: "node-refuses",
     NodeNotExamined: "node-not-examined",
     NodeUnresolved: "node-unresolved",

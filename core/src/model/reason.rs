@@ -205,6 +205,9 @@ pub enum WaitReason {
     /// A document that the nodes share cannot be parsed. `text` names it, and the command that repairs it.
     #[error("{text}")]
     DocumentDamaged { text: String },
+    /// A shared document orders something, and has no proof.
+    #[error("{text}")]
+    OrderUnproven { text: String },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
     ControlledShutdown { since: Duration, drain: Option<Drain> },
@@ -320,6 +323,7 @@ impl WaitReason {
             WaitReason::LockHeld { .. } => "lock-held",
             WaitReason::ResumeAwaited(_) => "resume-awaited",
             WaitReason::DocumentDamaged { .. } => "document-damaged",
+            WaitReason::OrderUnproven { .. } => "order-unproven",
             WaitReason::ControlledShutdown { .. } => "controlled-shutdown",
             WaitReason::MemberStopping { role: Role::Controller, .. } => "controller-stopping",
             WaitReason::MemberStopping { .. } => "zookeeper-stopping",

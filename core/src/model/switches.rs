@@ -112,6 +112,18 @@ impl Switches {
         self.cluster_actions = read.iter().filter(|it| !it.off.has_expired(now)).cloned().collect();
     }
 
+    /// What counts of the cluster's switches if they were read without a proof. They can switch something off, but what
+    /// this node knows to be off stays so until its end.
+    pub fn only_added(
+        &self,
+        off: Option<&WatchdogOff>,
+        actions: &[ActionOff],
+    ) -> (Option<WatchdogOff>, Vec<ActionOff>) {
+        let is_new = |read: &&ActionOff| self.cluster_actions.iter().all(|known| known.action != read.action);
+        let actions = self.cluster_actions.iter().chain(actions.iter().filter(is_new));
+        (self.cluster.as_ref().or(off).cloned(), actions.cloned().collect())
+    }
+
     /// The actions that commands have set to report one by one.
     pub fn modes(&self) -> Modes {
         let mut modes = Modes::default();
@@ -278,5 +290,23 @@ mod tests {
             switches.follow_cluster(Some(WatchdogOff { since: String::new(), ..off("damaged", None) }), &at(hour));
             assert_eq!(switches.all_off()[0].since, at(1));
         }
+    }
+
+    #[test]
+    fn a_read_without_a_proof_adds_switches_but_lifts_and_shortens_none() {
+        let off = |until: Option<&str>| {
+            let (by, because, since) = Default::default();
+            WatchdogOff { by, because, since, until: until.map(str::to_owned), scope: OffScope::Cluster }
+        };
+        let action = |name: &str, until| ActionOff { action: name.to_owned(), off: off(until) };
+        let mut switches = Switches::default();
+        assert_eq!(switches.only_added(Some(&off(None)), &[]).0, Some(off(None)));
+
+        switches.follow_cluster(Some(off(None)), "");
+        switches.follow_actions_of_cluster(&[action("finish-upgrade", None)], "");
+        assert_eq!(switches.only_added(None, &[]), (Some(off(None)), vec![action("finish-upgrade", None)]));
+        let soon = Some("2026-01-01T00:00:01Z");
+        let read = switches.only_added(Some(&off(soon)), &[action("finish-upgrade", soon), action("brake", None)]);
+        assert_eq!(read, (Some(off(None)), vec![action("finish-upgrade", None), action("brake", None)]));
     }
 }

@@ -50,8 +50,12 @@ impl SwitchState {
 
     /// Follows the switch of the cluster, as the read `ask` has found it.
     pub(super) fn follow_cluster(&mut self, now: Now, ask: u64, shared: &SharedState) {
-        self.current.follow_actions_of_cluster(&shared.actions_off, &wall_clock(now));
-        let read = shared.watchdog_off.as_deref();
+        let (read, actions) = match shared.are_switches_unproven {
+            true => self.current.only_added(shared.watchdog_off.as_deref(), &shared.actions_off),
+            false => (shared.watchdog_off.as_deref().cloned(), shared.actions_off.clone()),
+        };
+        self.current.follow_actions_of_cluster(&actions, &wall_clock(now));
+        let read = read.as_ref();
         let is_in_removal = self
             .in_removal
             .as_ref()

@@ -151,7 +151,7 @@ impl Node {
         self.follow_switches(now);
         self.run(Job::MaintainTopics(self.supervisor.mode(Automatic::MaintainTopics)));
         self.space.hears_of_brake = shared.is_braked;
-        self.outputs.extend(self.damaged.update(&shared.damaged));
+        self.outputs.extend(self.damaged.update(shared));
     }
 
     fn handle_timeout(&mut self, now: Moment) {

@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome,
+    Automatic, Binds, LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome,
     SharedState, StopCause,
 };
 
@@ -205,10 +205,15 @@ impl Supervisor {
         let initial_order = *self.cluster.first_order.get_or_insert(order);
         // ZooKeeper needs no second read: it is read twice as often, and its quorum takes longer to stop.
         let reads_twice = self.out.policy.quorum == Role::Controller;
-        let previous_read =
-            std::mem::replace(&mut self.cluster.read_once, order.filter(|_| reads_twice && initial_order != order));
+        let is_bound = shared.cluster_stop.as_ref().is_some_and(|order| match order.binds {
+            Binds::All => true,
+            Binds::PoweringOff => self.cluster.powers_off,
+            Binds::Nobody => false,
+        });
+        let is_new = is_bound && initial_order != order;
+        let previous_read = std::mem::replace(&mut self.cluster.read_once, order.filter(|_| reads_twice && is_new));
         match &shared.cluster_stop {
-            Some(order) if initial_order != Some(order.number) && self.can_follow_order() => {
+            Some(order) if is_new && self.can_follow_order() => {
                 let is_second_read = previous_read == Some(order.number);
                 if !is_second_read {
                     self.out.say(Notice::ClusterStop { text: order.text.clone() });

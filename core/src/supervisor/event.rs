@@ -20,6 +20,7 @@ pub use crate::model::RunFact;
 
 /// Something that happened. Events about a process carry its run: events of earlier runs are ignored.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "few exist at a time, and none is stored")]
 pub enum Event {
     /// The process of `run` exists.
     Spawned { role: Role, run: RunId, pid: i32 },

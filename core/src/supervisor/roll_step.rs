@@ -21,8 +21,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, Role, Roles, RollTask,
-    RollVerb, RunId, SafetyOutcome, StepResult,
+    Automatic, Binds, Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, Role, Roles,
+    RollTask, RollVerb, RunId, SafetyOutcome, StepResult,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -109,7 +109,7 @@ impl Supervisor {
         let (Leaving::Staying, Some(shared)) = (&self.leaving, &self.cluster.shared) else { return };
         // While there is an order to stop all nodes, the gate allows everything. An old order would let every node go
         // down at once.
-        if shared.cluster_stop.is_some() {
+        if shared.cluster_stop.as_ref().is_some_and(|order| order.binds == Binds::All) {
             return;
         }
         let (id, verb, services, result) = match shared.roll.clone() {

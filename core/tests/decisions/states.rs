@@ -504,9 +504,11 @@ impl Driver {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(council) });

@@ -13,7 +13,7 @@ pub const GROUPS: [(&str, &[&str]); 4] = [
         &["status", "why", "disks", "logs", "actions", "history", "check", "plan", "verify", "can-reboot", "support"],
     ),
     ("Maintain", &["apply", "roll", "upgrade", "reboot", "stop", "lock", "watchdog", "backup", "recover"]),
-    ("Install", &["try", "init", "setup", "cert", "import", "takeover"]),
+    ("Install", &["try", "init", "setup", "cert", "key", "import", "takeover"]),
     (RARE, &["timeline", "warm", "run", "sweep"]),
 ];
 /// `--help` only names the commands of this group, and lists such options last. `-h` omits those options.
@@ -72,6 +72,10 @@ upgrade reset --because "damaged plan"
 reboot --if-needed --at any
 stop
 stop --cluster --because "power works"
+key
+key create
+key create --replace
+key adopt
 lock
 lock show --json
 lock release --holder kafkanode2 --because "machine is dead"

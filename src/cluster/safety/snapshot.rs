@@ -38,7 +38,8 @@ use crate::cluster::store::{CLUSTER_STOP, CLUSTER_TIMEOUT, Registered, Store, St
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::Deadline;
 use crate::model::{
-    BrokerId, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen, QuorumAnswer, QuorumRole, Role,
+    Binds, BrokerId, ClusterStop, Counted, FailoverOutcome, Hidden, MigrationPhase, NodeName, PartitionSeen,
+    QuorumAnswer, QuorumRole, Role,
 };
 
 use super::dual_write::await_written;
@@ -196,7 +197,9 @@ async fn leads(config: &Config) -> bool {
 fn add_registered(view: &mut ClusterSnapshot, config: &Config, registered: Registered) {
     view.brokers = brokers(config, |broker| registered.brokers.contains(&broker));
     match cluster_stop(&registered.cluster_stop) {
-        Ok(order) => view.cluster_stop = order.map(|order| order.text),
+        Ok(Some(ClusterStop { binds: Binds::All, text, .. })) => view.cluster_stop = Some(text),
+        Ok(Some(ClusterStop { binds: Binds::PoweringOff, .. })) => view.all_power_off = true,
+        Ok(Some(ClusterStop { binds: Binds::Nobody, .. }) | None) => {}
         // An order only waives the safety check, so the check does not depend on it.
         Err(why) => view.damaged.push(StoreError::Invalid(CLUSTER_STOP, why).to_string()),
     }
@@ -299,14 +302,14 @@ pub(crate) async fn correct_isrs<'a>(
     partitions: impl Iterator<Item = (&'a str, &'a mut PartitionSeen)>,
     deadline: Deadline,
 ) -> Result<(), String> {
-    let Store::ZooKeeper(session) = store else { return Ok(()) };
+    let Some(session) = store.zookeeper() else { return Ok(()) };
     let corrected = session.correct_isrs(partitions, deadline.left()).await;
     corrected.map_err(|error| format!("the in-sync replicas in ZooKeeper are unknown: {error}"))
 }
 
 /// Every node could stop in a cluster without topics, so ZooKeeper must confirm that it has none.
 async fn check_empty(store: &Store, view: &mut ClusterSnapshot, deadline: Deadline) {
-    if let (Store::ZooKeeper(session), [], []) = (store, &view.topics[..], &view.unread[..]) {
+    if let (Some(session), [], []) = (store.zookeeper(), &view.topics[..], &view.unread[..]) {
         view.unread.extend(check_listed(session, &ClusterMetadata::default(), None, &[], deadline.left()).await.err());
     }
 }

@@ -1,6 +1,7 @@
 //! Reads the presences and the documents without a write, and without waiting for one slow broker.
 //!
-//! Nothing proves that the result is current or permanent. So neither a lock nor the safety check may depend on it.
+//! Nothing proves that the result is current or permanent. So neither a lock nor the safety check may depend on it, and
+//! long work is shown whether or not it has a proof.
 //!
 //! Effects: reads ZooKeeper or the topics.
 
@@ -14,7 +15,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::model::BrokerId;
 
 use super::last_known::LastPresences;
-use super::{Document, Store, StoreError};
+use super::{Backend, CLUSTER_STOP, Document, Store, StoreError};
 
 /// Closing a session is a write for ZooKeeper. An unclosed one expires.
 const CLOSE_LIMIT: Duration = Duration::from_millis(200);
@@ -63,20 +64,24 @@ impl Store {
 
     /// Reads the presences, and the documents at `paths`, within `limit`.
     pub(crate) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Glance {
-        let read = match self {
-            Store::ZooKeeper(session) => session.glance(paths, limit).await,
-            Store::Topic(topic) => topic.glance(paths, limit).await,
-            Store::Moving(session, topic) => match session.unless_moved(session.glance(paths, limit)).await {
+        let read = match &self.backend {
+            Backend::ZooKeeper(session) => session.glance(paths, limit).await,
+            Backend::Topic(topic) => topic.glance(paths, limit).await,
+            Backend::Moving(session, topic) => match session.unless_moved(session.glance(paths, limit)).await {
                 Err(StoreError::Moved) => topic.glance(paths, limit).await,
                 read => read,
             },
         };
-        read.unwrap_or_else(|error| Glance {
+        let mut glance = read.unwrap_or_else(|error| Glance {
             brokers: Vec::new(),
             presences: Err(error.clone()),
             documents: Err(error),
             lacks_topic: false,
-        })
+        });
+        if let Some(order) = glance.documents.as_mut().ok().and_then(|all| all.get_mut(CLUSTER_STOP)) {
+            *order = self.examined_stop(order.clone()).await;
+        }
+        glance
     }
 
     /// As [`Store::close`], for a store that has only read.

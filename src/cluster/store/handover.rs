@@ -28,7 +28,8 @@ use zookeeper_client::{Client, Error};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, ROLL, UPGRADE, WATCHDOG, make, read};
 
-use super::{CLUSTER_STOP, Store, StoreError, TOKEN};
+use super::notary::Warrant;
+use super::{Backend, CLUSTER_STOP, Document, Store, StoreError, TOKEN};
 
 /// This znode exists as soon as the documents are being moved.
 const MOVED: &str = "/kafka-node/moved";
@@ -51,25 +52,26 @@ pub(crate) fn has_moved(client: &Client) -> impl Future<Output = Result<bool, St
 impl Store {
     /// Creates the topic to which the documents will move, within `limit`.
     pub async fn make_topic(&self, limit: Duration) -> Result<(), StoreError> {
-        let Store::Moving(_, topic) = self else { return Ok(()) };
+        let Backend::Moving(_, topic) = &self.backend else { return Ok(()) };
         topic.change(limit, LOCK, |_| Ok((None, ()))).await
     }
 
     /// Moves the documents to the topic, within `limit`. Does nothing if they are there.
     pub async fn move_to_topic(&self, limit: Duration) -> Result<(), StoreError> {
-        let Store::Moving(session, topic) = self else { return Ok(()) };
+        let Backend::Moving(session, topic) = &self.backend else { return Ok(()) };
         // If the topic cannot be created, the documents stay where they are.
         self.make_topic(limit).await?;
         if session.begin_move(limit).await? {
             return Ok(());
         }
+        let warrant = self.notary.warrant().await;
         for path in [LOCK, ROLL, UPGRADE, APPLY, WATCHDOG] {
-            let text = session.rewrite(path, limit).await?;
-            if !text.is_empty() {
-                let copy = |text: &str| Ok((Some(text.to_owned()), ()));
-                topic
-                    .change(limit, path, |found| if found.number.is_none() { copy(&text) } else { Ok((None, ())) })
-                    .await?;
+            let document = session.rewrite(path, &warrant, limit).await?;
+            if !document.text.is_empty() {
+                let copy = |found: &Document| {
+                    Ok((found.number.is_none().then(|| warrant.copy(path, &document, &found.place.next())), ()))
+                };
+                topic.change(limit, path, copy).await?;
             }
         }
         session.ask_with(limit, |client| async move { Ok(client.set_data(MOVED, DONE, None).await.map(drop)?) }).await
@@ -121,19 +123,21 @@ impl ZooKeeperSession {
         begun.await
     }
 
-    /// Writes a document again without a change, and returns its text; empty if it does not exist.
-    async fn rewrite(&self, path: &'static str, limit: Duration) -> Result<String, StoreError> {
+    /// Writes a document again, with no other change than that of its proof, and returns it as examined.
+    async fn rewrite(&self, path: &'static str, warrant: &Warrant, limit: Duration) -> Result<Document, StoreError> {
         let rewritten = self.ask_with(limit, |client| async move {
             loop {
                 // Otherwise a server that lags behind returns an old version again and again.
                 client.sync(path).await?;
                 let present = read(&client, path).await?;
-                let Some(stat) = present.stat else { return Ok(String::new()) };
-                match client.set_data(path, &present.data, Some(stat.version)).await {
+                let Some(stat) = present.stat else { return Ok(Document::default()) };
+                let document = warrant.examine(path, present.into());
+                let text = warrant.copy(path, &document, &document.place.next());
+                match client.set_data(path, text.as_bytes(), Some(stat.version)).await {
                     Err(Error::BadVersion) => {} // a change that began before the move
                     written => {
                         written?;
-                        return Ok(String::from_utf8_lossy(&present.data).into_owned());
+                        return Ok(document);
                     }
                 }
             }

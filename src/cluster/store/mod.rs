@@ -11,6 +11,9 @@
 //!
 //! `glance` reads without a write, and without waiting for a slow broker.
 //!
+//! A document that gives orders needs a proof. `notary` adds it to each write and examines each read, and `admission`
+//! says what counts without one.
+//!
 //! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`).
 //! Documents are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token
 //! expires.
@@ -19,10 +22,14 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod admission;
+mod adoption;
 pub(crate) mod challenge;
+mod exchange;
 pub(crate) mod glance;
 pub(crate) mod handover;
 mod news;
+mod notary;
 pub mod repair;
 pub(crate) mod stop_order;
 pub(crate) mod topic;
@@ -41,25 +48,26 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::client::zookeeper::session::{StepError, ZooKeeperError, ZooKeeperSession};
-use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE};
+use crate::client::zookeeper::znode::{LOCK, ROLL};
 use crate::config::{ClusterKind, Config};
 use crate::machine::background::{Boxed, unboxed};
-use crate::machine::deadline::Deadline;
-use crate::model::ChangeSeen;
 use crate::model::{
-    ActionMode, BrokerId, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeName, Presence, RollTask, SharedOutcome,
-    SharedState, StepResult, TOKEN_WITHHELD, TokenOutcome, UpgradeSeen,
+    ActionMode, BrokerId, LOCK_FOR_POWER_OFF, MarkOutcome, NodeName, StepResult, TOKEN_WITHHELD, TokenOutcome,
 };
 
 use super::documents::error::DocumentError;
 use super::documents::json::{MAX_SIZE, ParseError};
 use super::documents::lock::{Holder, LockDoc};
 pub use super::documents::procedure::Procedure;
+use super::documents::proof::{Doubt, Place};
 use super::documents::roll::RollDoc;
 use crate::cluster::documents::identity::{NodeIdentity, wall_clock};
-use crate::cluster::documents::presence::{OnlineNode, witness};
+use crate::cluster::documents::presence::OnlineNode;
+pub use admission::Trust;
+use exchange::FollowedDocuments;
+pub use notary::Notary;
+use notary::{Warrant, is_signed};
 use repair::remedy;
-use stop_order::cluster_stop;
 use topic::Topic;
 
 /// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order
@@ -76,29 +84,31 @@ const UNNAMED: &str = "an unnamed node";
 const BY: &str = "kafka-node";
 
 /// A document as it was read.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Document {
     pub text: Vec<u8>,
     /// A document that replaces another one at the same path has a higher number. `None` if there is no document.
     pub number: Option<i64>,
+    place: Place,
+    /// That of its proof, once `notary` has found one that holds.
+    serial: Result<u64, Doubt>,
+}
+
+impl Document {
+    /// It has no proof, although this node has a key.
+    fn is_doubtful(&self) -> bool {
+        self.serial.is_err_and(|doubt| doubt != Doubt::NoKey)
+    }
+}
+
+impl Default for Document {
+    fn default() -> Document {
+        Document { text: Vec::new(), number: None, place: Place::default(), serial: Err(Doubt::NoProof) }
+    }
 }
 
 /// The new text of a document, and the result for the caller.
 type Edited = Result<(Option<String>, Boxed), StoreError>;
-
-/// The documents that a supervisor follows.
-pub(crate) struct FollowedDocuments {
-    pub lock: Document,
-    pub roll: Document,
-    pub cluster_stop: Document,
-    pub upgrade: Document,
-    pub apply: Document,
-    pub watchdog: Document,
-    /// The presences of the other nodes that are online. With ZooKeeper only if this node needs their reports.
-    pub others: Vec<(NodeName, Vec<u8>)>,
-    /// ZooKeeper has the quota that marks the brake, or a presence in the topic tells of it.
-    pub is_braked: bool,
-}
 
 /// What brokers and supervisors have registered.
 pub(crate) struct Registered {
@@ -138,7 +148,7 @@ pub enum StoreError {
         "the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic; try again"
     )]
     Moving,
-    /// The document at this path cannot be parsed. Only an operator can replace it.
+    /// The document at this path cannot be parsed, or has no proof. Only an operator can replace it.
     #[error("{}: {}{}", .0, .1, remedy(.0, .1))]
     Invalid(&'static str, ParseError),
     /// The current document does not allow the change; the text says why.
@@ -151,6 +161,10 @@ impl StoreError {
     /// nevertheless.
     pub fn describe(&self, done: &str) -> String {
         DocumentError::from(self.clone()).describe(done)
+    }
+
+    pub fn is_unproven(&self) -> bool {
+        matches!(self, StoreError::Invalid(_, ParseError::Unproven(_)))
     }
 
     /// True if nothing was written. After every other error the change may have been made.
@@ -205,54 +219,84 @@ impl StepError for StoreError {
     }
 }
 
-/// Where the nodes of a cluster store shared documents. Callers use both variants in the same way.
+/// The shared documents of a cluster.
 #[derive(Debug)]
-pub enum Store {
+pub struct Store {
+    backend: Backend,
+    notary: Arc<Notary>,
+    trust: Trust,
+}
+
+/// Where they are.
+#[derive(Clone, Debug)]
+enum Backend {
     ZooKeeper(Arc<ZooKeeperSession>),
-    Topic(Topic),
+    Topic(Arc<Topic>),
     /// In ZooKeeper until one node has moved the documents to the topic (`handover`). Only for short-lived processes.
-    Moving(Arc<ZooKeeperSession>, Topic),
+    Moving(Arc<ZooKeeperSession>, Arc<Topic>),
 }
 
 impl Store {
     /// The store of the cluster in `config`. It connects at the first request.
     pub fn of(config: &Config) -> Store {
         let session = |config| Arc::new(ZooKeeperSession::of(config));
-        match config.kind {
-            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Store::ZooKeeper(session(config)),
+        let topic = || Arc::new(Topic::of(config));
+        let backend = match config.kind {
+            ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => Backend::ZooKeeper(session(config)),
             ClusterKind::KraftInMigration(_) => match config.with_live_zookeeper() {
-                Some(zookeeper) => Store::Moving(session(zookeeper), Topic::of(config)),
-                None => Store::Topic(Topic::of(config)),
+                Some(zookeeper) => Backend::Moving(session(zookeeper), topic()),
+                None => Backend::Topic(topic()),
             },
-            ClusterKind::Kraft { .. } => Store::Topic(Topic::of(config)),
-        }
+            ClusterKind::Kraft { .. } => Backend::Topic(topic()),
+        };
+        Store { backend, notary: Notary::of(config), trust: Trust::Proven }
+    }
+
+    /// The store behind a session that exists already.
+    pub fn in_session(session: Arc<ZooKeeperSession>, notary: Arc<Notary>) -> Store {
+        Store { backend: Backend::ZooKeeper(session), notary, trust: Trust::Proven }
+    }
+
+    /// The same store and connections, for a reader who takes other documents than the proven ones too.
+    pub fn trusting(&self, trust: Trust) -> Store {
+        Store { backend: self.backend.clone(), notary: Arc::clone(&self.notary), trust }
+    }
+
+    /// The session, if the brokers keep their metadata in ZooKeeper.
+    pub(crate) fn zookeeper(&self) -> Option<&ZooKeeperSession> {
+        if let Backend::ZooKeeper(session) = &self.backend { Some(session) } else { None }
+    }
+
+    /// Whether this node's broker leads the topic of the presences, as last read.
+    pub(crate) fn leads_presences(&self) -> bool {
+        matches!(&self.backend, Backend::Topic(topic) if topic.leads_presences())
     }
 
     pub async fn close(&self) {
-        match self {
-            Store::ZooKeeper(session) | Store::Moving(session, _) => session.close().await,
-            Store::Topic(_) => {}
+        match &self.backend {
+            Backend::ZooKeeper(session) | Backend::Moving(session, _) => session.close().await,
+            Backend::Topic(_) => {}
         }
     }
 
     /// Corrects the settings of the topic and creates the one for presences, within `limit`, if it is time to look at
     /// them again. Only a supervisor does this. If `mode` only reports, it logs what it would do.
     pub async fn maintain(&self, mode: ActionMode, limit: Duration) {
-        if let Store::Topic(topic) = self {
+        if let Backend::Topic(topic) = &self.backend {
             topic.maintain(mode, limit).await;
         }
     }
 
     /// The `host:port` of each broker that the last request to the topic has seen, by its id.
     pub fn brokers(&self) -> BTreeMap<i32, String> {
-        if let Store::Topic(topic) = self { topic.brokers() } else { BTreeMap::new() }
+        if let Backend::Topic(topic) = &self.backend { topic.brokers() } else { BTreeMap::new() }
     }
 
     /// Whether the documents are in the topic, as far as earlier requests have found out.
     pub fn has_moved(&self) -> bool {
-        match self {
-            Store::ZooKeeper(session) | Store::Moving(session, _) => session.has_moved(),
-            Store::Topic(_) => true,
+        match &self.backend {
+            Backend::ZooKeeper(session) | Backend::Moving(session, _) => session.has_moved(),
+            Backend::Topic(_) => true,
         }
     }
 
@@ -271,7 +315,7 @@ impl Store {
             since: wall_clock(),
             by: BY.to_owned(),
         };
-        let taken = self.change_parsed(limit, LOCK, LockDoc::parse, |doc| match doc.take(&holder) {
+        let taken = self.change_lock(limit, |doc| match doc.take(&holder) {
             Ok(fresh) => Ok((fresh.map(|doc| doc.render()), TokenOutcome::Held)),
             Err(others) => Ok((None, TokenOutcome::Taken(others))),
         });
@@ -282,11 +326,11 @@ impl Store {
     pub async fn release_lock(&self, identity: &NodeIdentity, limit: Duration) -> Result<(), StoreError> {
         let release =
             |doc: &LockDoc| Ok((doc.release(Some(&identity.machine), &identity.node).map(|(doc, _)| doc.render()), ()));
-        self.change_parsed(limit, LOCK, LockDoc::parse, release).await
+        self.change_lock(limit, release).await
     }
 
     pub async fn read_lock(&self, limit: Duration) -> Result<LockDoc, StoreError> {
-        self.change_parsed(limit, LOCK, LockDoc::parse, |doc| Ok((None, doc.clone()))).await
+        self.change_lock(limit, |doc| Ok((None, doc.clone()))).await
     }
 
     /// Removes the lock of `node`, on whatever machine, within `limit`: for a machine that will not return. Returns the
@@ -303,7 +347,7 @@ impl Store {
                 "a reason is required to release the maintenance lock of another node".to_owned(),
             ));
         }
-        let released = self.change_parsed(limit, LOCK, LockDoc::parse, |doc| match doc.release(None, node) {
+        let released = self.change_lock(limit, |doc| match doc.release(None, node) {
             Some((doc, holder)) => Ok((Some(doc.render()), holder)),
             None => Err(StoreError::Refused(format!("{node} does not have the maintenance lock"))),
         });
@@ -335,7 +379,7 @@ impl Store {
 
     /// Reads the latest roll, finished or not, within `limit`; `None` if there has never been one.
     pub async fn read_roll(&self, limit: Duration) -> Result<Option<RollDoc>, StoreError> {
-        self.change_parsed(limit, ROLL, RollDoc::parse_optional, |doc| Ok((None, doc.clone()))).await
+        self.change_parsed(limit, ROLL, |it| self.trust.roll(it), |doc| Ok((None, doc.clone()))).await
     }
 
     /// Starts a roll, within `limit`, unless another one is in progress. After any error except a refusal, the roll may
@@ -364,17 +408,20 @@ impl Store {
             let changed = edit(doc.as_ref()).map_err(StoreError::Refused)?;
             Ok(((doc.as_ref() != Some(&changed)).then(|| changed.render()), changed))
         };
-        self.change_parsed(limit, ROLL, RollDoc::parse_optional, edit).await
+        self.change_parsed(limit, ROLL, |it| self.trust.roll(it), edit).await
     }
 
     /// Reads the document of a procedure, within `limit`.
     pub async fn read<P: Procedure>(&self, limit: Duration) -> Result<P, StoreError> {
-        self.change_parsed(limit, P::PATH, P::parse, |doc| Ok((None, doc.clone()))).await
+        self.change_parsed(limit, P::PATH, |it| self.trust.work::<P>(it), |doc| Ok((None, doc.clone()))).await
     }
 
     /// The same, with the last rolling restart.
     pub async fn read_with_roll<P: Procedure>(&self, limit: Duration) -> Result<(P, Option<RollDoc>), StoreError> {
-        tokio::try_join!(self.read(limit), self.read_roll(limit))
+        let ledger = self.notary.warrant().await.ledger;
+        let (work, roll) = tokio::try_join!(self.read::<P>(limit), self.stored(limit, ROLL))?;
+        let roll = self.trust.roll_of(&work, &roll, &ledger).map_err(|why| StoreError::Invalid(ROLL, why))?;
+        Ok((work, roll))
     }
 
     /// Replaces the document of a procedure by the result of `change`, within `limit`, and returns it. If another node
@@ -386,7 +433,7 @@ impl Store {
     ) -> Result<P, StoreError> {
         // `change` need not be `Sync`, so it cannot take the way of `Store::change`.
         let edit = |current: &Document| {
-            let doc = P::parse(&current.text).map_err(|why| StoreError::Invalid(P::PATH, why))?;
+            let doc: P = self.trust.work(current).map_err(|why| StoreError::Invalid(P::PATH, why))?;
             let changed = change(&doc).map_err(StoreError::Refused)?;
             Ok(((doc != changed).then(|| changed.render()), Box::new(changed) as Boxed))
         };
@@ -423,7 +470,7 @@ impl Store {
     /// The node that has the restart token in the topic, by a read without a write, within `limit`. `None` if there is
     /// none, if that is unknown, and with ZooKeeper.
     pub async fn last_token_holder(&self, limit: Duration) -> Option<String> {
-        let Store::Topic(topic) = self else { return None };
+        let Backend::Topic(topic) = &self.backend else { return None };
         Some(token_holder(topic.last_token(limit).await?.as_bytes()))
     }
 
@@ -434,68 +481,6 @@ impl Store {
             Ok((is_ours.then(String::new), ()))
         };
         self.change(limit, TOKEN, release).await
-    }
-
-    /// Publishes `presence` and reads the shared documents that this node needs, within `limit`.
-    pub async fn exchange<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
-        &self,
-        me: &NodeIdentity,
-        presence: &Presence,
-        limit: Duration,
-    ) -> SharedOutcome {
-        let (deadline, documents) = (Deadline::after(limit), self.announce(me, presence, limit).await);
-        let inherit = |lock: &LockDoc| lock.inherit(&me.machine, &me.node).map(|lock| lock.render());
-        let lock = documents.as_ref().ok().and_then(|documents| LockDoc::parse(&documents.lock.text).ok());
-        if presence.healthy && lock.is_some_and(|lock| inherit(&lock).is_some()) {
-            // The next exchange finds the lock as this node's own, or tries again.
-            let _ = self.change_parsed(deadline.left(), LOCK, LockDoc::parse, |lock| Ok((inherit(lock), ()))).await;
-        }
-        let documents = match documents {
-            Ok(documents) => documents,
-            Err(error) => return SharedOutcome::Unread(error.to_string()),
-        };
-        let shared = self.share_facts::<U>(&me.node, presence, &documents, deadline.left()).await;
-        let mut state = shared_state::<U, A>(me, documents);
-        // A worker would decide by a document that lacks the mode of this node. The next exchange tries again.
-        if shared.is_err()
-            && let Some(upgrade) = &mut state.upgrade
-        {
-            upgrade.task = None;
-        }
-        SharedOutcome::Seen(state)
-    }
-
-    /// Writes into the document of the upgrade what it must know of this node's `presence`, unless it has that.
-    async fn share_facts<U: Procedure>(
-        &self,
-        node: &NodeName,
-        presence: &Presence,
-        documents: &FollowedDocuments,
-        limit: Duration,
-    ) -> Result<(), StoreError> {
-        let Some(facts) = &presence.facts else { return Ok(()) };
-        let roll = RollDoc::parse_optional(&documents.roll.text).unwrap_or_default();
-        let edited = |doc: &U| doc.with_facts(node, facts, roll.as_ref()).map(|doc| doc.render());
-        if !U::parse(&documents.upgrade.text).is_ok_and(|doc| edited(&doc).is_some()) {
-            return Ok(());
-        }
-        self.change_parsed(limit, U::PATH, U::parse, |doc| Ok((edited(doc), ()))).await
-    }
-
-    async fn announce(
-        &self,
-        me: &NodeIdentity,
-        presence: &Presence,
-        limit: Duration,
-    ) -> Result<FollowedDocuments, StoreError> {
-        match self {
-            Store::ZooKeeper(session) => session.announce(me, presence, limit).await,
-            Store::Topic(topic) => topic.announce(me, presence, limit).await,
-            Store::Moving(session, topic) => match session.unless_moved(session.announce(me, presence, limit)).await {
-                Err(error) if self.is_in_topic(&error, limit).await? => topic.announce(me, presence, limit).await,
-                read => read,
-            },
-        }
     }
 
     /// Whether the documents are in the topic, after a request to ZooKeeper has failed with `error`. Completes the move
@@ -515,14 +500,27 @@ impl Store {
     }
 
     pub(crate) async fn registered(&self, limit: Duration) -> Result<Registered, StoreError> {
-        match self {
-            Store::ZooKeeper(session) => session.registered(limit).await,
-            Store::Topic(topic) => topic.registered(limit).await,
-            Store::Moving(session, topic) => match session.unless_moved(session.registered(limit)).await {
+        let registered = match &self.backend {
+            Backend::ZooKeeper(session) => session.registered(limit).await,
+            Backend::Topic(topic) => topic.registered(limit).await,
+            Backend::Moving(session, topic) => match session.unless_moved(session.registered(limit)).await {
                 Err(error) if self.is_in_topic(&error, limit).await? => topic.registered(limit).await,
                 read => read,
             },
-        }
+        }?;
+        Ok(Registered { cluster_stop: self.examined_stop(registered.cluster_stop).await, ..registered })
+    }
+
+    async fn stored(&self, limit: Duration, path: &'static str) -> Result<Document, StoreError> {
+        self.change(limit, path, |found| Ok((None, found.clone()))).await
+    }
+
+    async fn change_lock<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        edit: impl Fn(&LockDoc) -> Result<(Option<String>, T), StoreError> + Sync,
+    ) -> Result<T, StoreError> {
+        self.change_parsed(limit, LOCK, |stored| LockDoc::parse(&stored.text), edit).await
     }
 
     /// As [`Store::change`], for a document that `parse` reads.
@@ -530,10 +528,10 @@ impl Store {
         &self,
         limit: Duration,
         path: &'static str,
-        parse: impl Fn(&[u8]) -> Result<D, ParseError> + Sync,
+        parse: impl Fn(&Document) -> Result<D, ParseError> + Sync,
         edit: impl Fn(&D) -> Result<(Option<String>, T), StoreError> + Sync,
     ) -> Result<T, StoreError> {
-        let edit = |current: &Document| edit(&parse(&current.text).map_err(|why| StoreError::Invalid(path, why))?);
+        let edit = |current: &Document| edit(&parse(current).map_err(|why| StoreError::Invalid(path, why))?);
         self.change(limit, path, edit).await
     }
 
@@ -557,65 +555,50 @@ impl Store {
         path: &'static str,
         edit: impl Fn(&Document) -> Edited,
     ) -> Result<Boxed, StoreError> {
-        // No node could read a larger document again, and so none could repair it without a loss.
-        let edit = |current: &Document| match edit(current)? {
-            (Some(text), _) if text.len() > MAX_SIZE => {
-                Err(StoreError::Refused(format!("{path} would be larger than {} KiB", MAX_SIZE / 1024)))
+        let warrant = if is_signed(path) { Some(self.notary.warrant().await) } else { None };
+        let edit = |stored: &Document| {
+            let (text, answer) = match &warrant {
+                Some(warrant) => self.edit_order(warrant, path, stored, &edit)?,
+                None => edit(stored)?,
+            };
+            // No node could read a larger document again, and so none could repair it without a loss.
+            if text.as_ref().is_some_and(|text| text.len() > MAX_SIZE) {
+                return Err(StoreError::Refused(format!("{path} would be larger than {} KiB", MAX_SIZE / 1024)));
             }
-            edited => Ok(edited),
+            Ok((text, answer))
         };
-        match self {
-            Store::ZooKeeper(session) => session.change(limit, path, &edit).await,
-            Store::Topic(topic) => topic.change(limit, path, edit).await,
-            Store::Moving(session, topic) => match session.unless_moved(session.change(limit, path, &edit)).await {
+        self.change_as_stored(limit, path, edit).await
+    }
+
+    async fn change_as_stored(
+        &self,
+        limit: Duration,
+        path: &'static str,
+        edit: impl Fn(&Document) -> Edited,
+    ) -> Result<Boxed, StoreError> {
+        match &self.backend {
+            Backend::ZooKeeper(session) => session.change(limit, path, &edit).await,
+            Backend::Topic(topic) => topic.change(limit, path, edit).await,
+            Backend::Moving(session, topic) => match session.unless_moved(session.change(limit, path, &edit)).await {
                 Err(error) if self.is_in_topic(&error, limit).await? => topic.change(limit, path, edit).await,
                 changed => changed,
             },
         }
     }
-}
 
-/// Parses each document separately, so that a damaged one disables only what depends on it.
-fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
-    me: &NodeIdentity,
-    documents: FollowedDocuments,
-) -> SharedState {
-    let lock = LockDoc::parse(&documents.lock.text);
-    let roll = RollDoc::parse_optional(&documents.roll.text);
-    let (upgrade, apply) = (U::parse(&documents.upgrade.text), A::parse(&documents.apply.text));
-    let cluster_stop = cluster_stop(&documents.cluster_stop);
-    let errors = [
-        (LOCK, lock.as_ref().err()),
-        (ROLL, roll.as_ref().err()),
-        (UPGRADE, upgrade.as_ref().err()),
-        (APPLY, apply.as_ref().err()),
-        (CLUSTER_STOP, cluster_stop.as_ref().err()),
-    ];
-    let damaged =
-        errors.into_iter().filter_map(|(path, why)| Some(StoreError::Invalid(path, why?.clone()).to_string()));
-    let damaged = damaged.collect();
-    let cluster_stop = cluster_stop.unwrap_or_default();
-    let ordered = cluster_stop.is_some();
-    let is_applied = apply.as_ref().is_ok_and(A::is_complete);
-    let change = apply.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref()));
-    let last_roll = roll.as_ref().ok().and_then(Option::as_ref);
-    let of_upgrade = upgrade.as_ref().ok().and_then(|doc| doc.awaited(last_roll));
-    let awaited = Vec::from_iter(last_roll.and_then(RollDoc::awaited).into_iter().chain(of_upgrade));
-    SharedState {
-        awaited,
-        // Any node may hold a damaged lock.
-        lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),
-        // The next task of an upgrade depends on its rolling restart.
-        upgrade: upgrade.ok().zip(roll.as_ref().ok()).and_then(|(doc, roll)| doc.seen_by(&me.node, roll.as_ref())),
-        change: change.map(Box::new),
-        is_applied,
-        is_braked: documents.is_braked,
-        roll: roll.unwrap_or_default().map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
-        cluster_stop,
-        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, ordered)).collect(),
-        damaged,
-        watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
-        actions_off: watchdog::actions_off(&documents.watchdog.text),
+    /// Lets `edit` see the verdict on the document's proof, and signs its result.
+    fn edit_order(
+        &self,
+        warrant: &Warrant,
+        path: &str,
+        stored: &Document,
+        edit: &dyn Fn(&Document) -> Edited,
+    ) -> Edited {
+        let current = warrant.examine(path, stored.clone());
+        let (text, answer) = edit(&current)?;
+        // Such a reader may have kept a stranger's text.
+        let may_be_forged = self.trust == Trust::Any && current.serial.is_err();
+        Ok((text.map(|text| if may_be_forged { text } else { warrant.sign(path, &current, &text) }), answer))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::machine::deadline::Deadline;
 
 use super::topic::{DOCUMENTS, TOPIC};
-use super::{REQUEST_TIMEOUT, Store, claims};
+use super::{Backend, REQUEST_TIMEOUT, Store, claims};
 
 /// How long a broker holds a fetch without news: the default of Kafka's consumers. The wait counts in the broker's
 /// request times, where a longer one would set off the operator's alerts.
@@ -32,13 +32,13 @@ impl Store {
     /// Passes new versions of the documents at `paths` to `listener`. With the topic, that lasts until this call returns
     /// after a failure. With ZooKeeper it returns at once, and the watches last as long as the session.
     pub async fn listen(&self, paths: &[&'static str], listener: Listener) {
-        match self {
-            Store::ZooKeeper(session) | Store::Moving(session, _) => {
+        match &self.backend {
+            Backend::ZooKeeper(session) | Backend::Moving(session, _) => {
                 for path in paths {
                     watch_znode(session, path, Arc::clone(&listener)).await;
                 }
             }
-            Store::Topic(topic) => {
+            Backend::Topic(topic) => {
                 // The regular read of the documents reports a failure.
                 if let Ok(leader) = topic.leader_of_documents(REQUEST_TIMEOUT).await {
                     let _ = follow_log(leader, paths, &listener).await;

@@ -1,4 +1,4 @@
-//! Replaces a shared document that is damaged, for `lock reset`, `roll reset`, `upgrade reset` and
+//! Replaces a shared document that is damaged or has no proof, for `lock reset`, `roll reset`, `upgrade reset` and
 //! `stop --cluster --withdraw`. No supervisor does this: only an operator can know that the lost content does not
 //! matter.
 //!
@@ -19,7 +19,7 @@ use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::model::{RollVerb, Version};
 
 use super::stop_order::cluster_stop;
-use super::{CLUSTER_STOP, Document, Procedure, Store, StoreError};
+use super::{CLUSTER_STOP, Document, Procedure, Store, StoreError, Trust};
 
 /// How many bytes of a replaced document are shown.
 const SHOWN: usize = 2000;
@@ -59,8 +59,8 @@ impl Resettable {
     fn damage<P: Procedure>(self, document: &Document) -> Option<ParseError> {
         match self {
             Resettable::Lock => LockDoc::parse(&document.text).err(),
-            Resettable::Roll => RollDoc::parse_optional(&document.text).err(),
-            Resettable::Upgrade | Resettable::Apply => P::parse(&document.text).err(),
+            Resettable::Roll => Trust::Proven.roll(document).err(),
+            Resettable::Upgrade | Resettable::Apply => Trust::Proven.work::<P>(document).err(),
             Resettable::ClusterStop => cluster_stop(document).err(),
         }
     }
@@ -80,8 +80,14 @@ impl fmt::Display for Resettable {
 
 /// The end of the error message for the document at `path`: the command that repairs it.
 pub(crate) fn remedy(path: &str, damage: &ParseError) -> &'static str {
+    let is_unproven = matches!(damage, ParseError::Unproven(_));
     match path {
         _ if damage.is_of_later_release() => "",
+        ROLL if is_unproven => "; if it is yours: kafka-node key adopt; if not: kafka-node roll reset --because TEXT",
+        UPGRADE if is_unproven => {
+            "; if it is yours: kafka-node key adopt; if not: kafka-node upgrade reset --because TEXT"
+        }
+        APPLY if is_unproven => "; if it is yours: kafka-node key adopt; if not: kafka-node apply reset --because TEXT",
         LOCK => "; to repair it: kafka-node lock reset --because TEXT",
         ROLL => "; to repair it: kafka-node roll reset --because TEXT",
         UPGRADE => "; to repair it: kafka-node upgrade reset --because TEXT",
@@ -102,7 +108,7 @@ impl Store {
         because: &str,
         limit: Duration,
     ) -> Result<Replaced, StoreError> {
-        let found = self.change(limit, which.path(), |found| Ok((None, found.clone()))).await?;
+        let found = self.stored(limit, which.path()).await?;
         let damage = which.damage::<P>(&found).ok_or_else(|| StoreError::Refused(format!("{which} is not damaged")))?;
         self.check_writer(which, &found, &damage, limit).await?;
         let (fresh, aborts_upgrade) = match which {
@@ -155,7 +161,7 @@ impl Store {
         because: &str,
         limit: Duration,
     ) -> Result<(String, bool), StoreError> {
-        let upgrade = match self.read::<P>(limit).await {
+        let upgrade = match self.trusting(Trust::Any).read::<P>(limit).await {
             Err(StoreError::Invalid(..)) => None, // no node follows that upgrade
             read => read?.abortable_roll(),
         };

@@ -9,16 +9,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
-use crate::model::ClusterStop;
+use crate::model::{ALL_POWER_OFF, Binds, ClusterStop};
 
 use super::{CLUSTER_STOP, Document, Store, StoreError};
+
+/// The beginning of `by` in an order that no person has given.
+const BY_NODE: &str = "kafka-node of ";
 
 impl Store {
     /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.
     pub async fn order_cluster_stop(&self, by: &str, because: &str, limit: Duration) -> Result<String, StoreError> {
-        let line = json::render(&Order { by: by.to_owned(), because: because.to_owned(), since: wall_clock() });
-        let text = order_text(line.as_bytes()).map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?;
-        self.change(limit, CLUSTER_STOP, |_| Ok((Some(line.clone()), text.clone()))).await
+        let order = Order { by: by.to_owned(), because: because.to_owned(), since: wall_clock() };
+        let line = json::render(&order);
+        let text = parse(line.as_bytes()).map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?.text();
+        // What a node has only concluded must not replace what a person has ordered.
+        let yields_to = |current: &Document| {
+            order.is_of_power_off() && matches!(cluster_stop(current), Ok(Some(it)) if it.binds != Binds::Nobody)
+        };
+        self.change(limit, CLUSTER_STOP, |current| Ok(((!yields_to(current)).then(|| line.clone()), text.clone())))
+            .await
+    }
+
+    /// The order with the verdict on its proof. The keys are read only if there is one.
+    pub(super) async fn examined_stop(&self, stored: Document) -> Document {
+        if stored.number.is_none() {
+            return stored;
+        }
+        self.notary.warrant().await.examine(CLUSTER_STOP, stored)
     }
 
     /// Withdraws the current order, within `limit`. Returns whether there was one.
@@ -41,16 +58,37 @@ struct Order {
     since: String,
 }
 
-/// The order to stop all nodes, if there is one.
-pub(crate) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, ParseError> {
-    let order = |number| Ok(ClusterStop { number, text: order_text(&document.text)? });
-    document.number.map(order).transpose()
+impl Order {
+    fn is_of_power_off(&self) -> bool {
+        self.by.starts_with(BY_NODE) && self.because == ALL_POWER_OFF
+    }
+
+    /// `requested by ada on kafkanode1, since 2026-01-01T02:00:00Z: rack moves`.
+    fn text(&self) -> String {
+        let parts = [(" by ", &self.by), (", since ", &self.since), (": ", &self.because)];
+        let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
+        given.fold("requested".to_owned(), |text, (before, value)| text + before + value)
+    }
 }
 
-/// `requested by ada on kafkanode1, since 2026-01-01T02:00:00Z: rack moves`.
-fn order_text(data: &[u8]) -> Result<String, ParseError> {
-    let Order { by, because, since } = json::parse(data, "the request to stop all nodes")?;
-    let parts = [(" by ", by), (", since ", since), (": ", because)];
-    let given = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    Ok(given.fold("requested".to_owned(), |text, (before, value)| text + before + &value))
+/// Who gives the order, and why, if `node` finds that all machines power off.
+pub(crate) fn of_power_off(node: &str) -> (String, String) {
+    (format!("{BY_NODE}{node}"), ALL_POWER_OFF.to_owned())
+}
+
+/// The order to stop all nodes, if there is one.
+pub(crate) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, ParseError> {
+    let Some(number) = document.number else { return Ok(None) };
+    let order = parse(&document.text)?;
+    let binds = match document.serial {
+        // Machines must be able to power off together in a cluster without a key.
+        _ if order.is_of_power_off() && !document.is_doubtful() => Binds::PoweringOff,
+        Ok(_) => Binds::All,
+        Err(_) => Binds::Nobody,
+    };
+    Ok(Some(ClusterStop { number, text: order.text(), binds }))
+}
+
+fn parse(data: &[u8]) -> Result<Order, ParseError> {
+    json::parse(data, "the request to stop all nodes")
 }

@@ -29,6 +29,7 @@ use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::{age, tells_of_brake};
+use crate::cluster::documents::proof::Place;
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;
@@ -71,11 +72,12 @@ pub struct Topic {
     upkeep: Mutex<Option<(Deadline, ActionMode)>>,
 }
 
-impl From<Claimed> for Document {
-    fn from(Claimed { version, text, .. }: Claimed) -> Document {
-        let number = (!text.is_empty()).then_some(i64::try_from(version).unwrap_or(i64::MAX));
-        Document { text: text.into_bytes(), number }
-    }
+/// The current version of the document at `path`.
+fn document(claims: &Claims, path: &str, leaders: &Leaders<'_>) -> Document {
+    let Claimed { version, text, .. } = claims.current(path);
+    let number = (!text.is_empty()).then_some(i64::try_from(version).unwrap_or(i64::MAX));
+    let place = Place { origin: leaders.cluster().unwrap_or_default().to_owned(), version };
+    Document { text: text.into_bytes(), number, place, ..Document::default() }
 }
 
 impl From<KafkaError> for StoreError {
@@ -157,10 +159,9 @@ impl Topic {
         }
         // A former leader would return an old document, but it cannot confirm this write.
         let (claims, now) = self.documents.append(&leaders, deadline, NOW, "").await?;
-        let current = claims.current(path);
         // Kafka has no sessions with which the restart token could expire, so it expires by its age.
-        let expired = path == TOKEN && age(now, current.at) >= TOKEN_LASTS;
-        let (text, answer) = edit(&if expired { Document::default() } else { current.into() })?;
+        let expired = path == TOKEN && age(now, claims.current(path).at) >= TOKEN_LASTS;
+        let (text, answer) = edit(&if expired { Document::default() } else { document(&claims, path, &leaders) })?;
         let Some(text) = text else { return Ok(answer) };
         let nonce = signed_nonce(&identity::nonce().map_err(StoreError::Failed)?, leaders.cluster());
         let (key, value) = claims.next(path, &nonce, &text);
@@ -206,7 +207,7 @@ impl Topic {
             tokio::join!(self.documents.read(&leaders, deadline), self.online.publish(&leaders, me, presence));
         let claims = claims.inspect_err(|_| self.route.forget())?;
         let [lock, roll, cluster_stop, upgrade, apply, watchdog] =
-            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| Document::from(claims.current(path)));
+            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| document(&claims, path, &leaders));
         let others = match others.inspect_err(|_| self.route.forget()) {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
             // fail.
@@ -238,7 +239,7 @@ impl Topic {
     async fn try_registered(&self, deadline: Deadline) -> Result<Registered, StoreError> {
         let leaders = self.find(deadline).await?;
         let claims = self.documents.read(&leaders, deadline).await?;
-        let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| Document::from(claims.current(path)));
+        let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| document(&claims, path, &leaders));
         let online = match self.online.nodes(&leaders).await {
             // With an order to stop all nodes the other supervisors do not matter, and too few brokers may be left for
             // a write.
@@ -266,7 +267,7 @@ impl Topic {
                 return Ok(BTreeMap::new());
             }
             let claims = Claims::of_all(&self.documents.glance(&leaders).await?);
-            Ok(paths.iter().map(|path| (*path, claims.current(path).into())).collect())
+            Ok(paths.iter().map(|path| (*path, document(&claims, path, &leaders))).collect())
         };
         let (presences, documents) = tokio::join!(self.online.glance(&leaders), documents);
         Ok(Glance { brokers: Vec::new(), presences, documents, lacks_topic: false })

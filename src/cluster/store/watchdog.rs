@@ -2,7 +2,7 @@
 //! actions (`kafka-node actions report --cluster`).
 //!
 //! A document that cannot be parsed counts as off: an operator may have meant that, and without the watchdog a cluster
-//! is no worse than plain Kafka.
+//! is no worse than plain Kafka. For the same reason only switching on needs a proof (`node::switches`).
 //!
 //! Effects: reads and writes ZooKeeper or the topic.
 
@@ -13,10 +13,11 @@ use serde::{Deserialize, Serialize};
 use crate::client::zookeeper::znode::WATCHDOG;
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
+use crate::machine::background::{Boxed, unboxed};
 use crate::model::{ActionOff, OffScope, SwitchChange, WatchdogOff};
 
 use super::glance::Glance;
-use super::{Store, StoreError};
+use super::{Document, Store, StoreError};
 
 /// "On" is a document too, not an empty text: while a migration moves the documents, ZooKeeper still accepts deletions.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,7 +31,9 @@ struct SwitchDoc {
 impl Store {
     /// The switch of the cluster if it is off now, within `limit`.
     pub async fn read_watchdog(&self, limit: Duration) -> Result<Option<WatchdogOff>, StoreError> {
-        let off = self.change(limit, WATCHDOG, |current| Ok((None, switch(&current.text)))).await?;
+        // The restart token depends on this, so it must not wait for the keys on a disk that hangs.
+        let read = |current: &Document| Ok((None, Box::new(switch(&current.text)) as Boxed));
+        let off: Option<WatchdogOff> = unboxed(self.change_as_stored(limit, WATCHDOG, read).await?);
         Ok(off.filter(|off| !off.has_expired(&wall_clock())))
     }
 
@@ -43,7 +46,7 @@ impl Store {
                 parsed => parsed.unwrap_or_default().actions,
             };
             let text = json::render(&SwitchDoc { off: off.clone(), actions });
-            Ok(((current.text != text.as_bytes()).then_some(text), ()))
+            Ok(((current.text != text.as_bytes() || current.is_doubtful()).then_some(text), ()))
         });
         set.await
     }

@@ -5,7 +5,7 @@
 //!   created empty, so its version 0 never has content. If a person deletes the znode and it is created again,
 //!   ZooKeeper therefore refuses a write that is based on a version from before the deletion.
 //! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that
-//!   created the znode (`czxid`).
+//!   created the znode (`czxid`). Its proof covers that number, so it is written a second time.
 //! - The restart token is an ephemeral znode: if its holder crashes, the token expires with the session.
 //! - A presence is an ephemeral znode at `/kafka-node/nodes/NAME`. It is written only when it changes, so the age of
 //!   the znode shows how long the state has been the same. If an earlier session of the same node left a presence, it
@@ -33,6 +33,7 @@ use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, W
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
+use crate::cluster::documents::proof::{Place, Proof};
 use crate::machine::clock::unix_millis;
 use crate::model::{BrokerId, NodeName, Presence};
 
@@ -46,7 +47,9 @@ const TRIES: usize = 5;
 
 impl From<Znode> for Document {
     fn from(Znode { data, stat }: Znode) -> Document {
-        Document { text: data, number: stat.map(|stat| stat.czxid) }
+        let place = |stat: Stat| Place { origin: stat.czxid.to_string(), version: stat.version.cast_unsigned().into() };
+        let (number, place) = (stat.map(|stat| stat.czxid), stat.map(place).unwrap_or_default());
+        Document { text: data, number, place, ..Document::default() }
     }
 }
 
@@ -65,15 +68,14 @@ impl ZooKeeperSession {
             let moved = has_moved(&client); // must be read after the document, see `handover`
             synced.await?;
             let (home, current) = (home.await?, current.await?);
-            let stat = current.stat;
-            let edited = edit(&current.into());
+            let edited = edit(&current.clone().into());
             let deletes = matches!(&edited, Ok((Some(text), _)) if text.is_empty());
             if !deletes {
                 self.check_moved(moved.await)?;
             }
             let (text, answer) = edited?;
             if let Some(text) = text {
-                write(&client, path, home, stat, text.as_bytes(), self.protects()).await?;
+                write(&client, path, home, current, text.as_bytes(), self.protects()).await?;
             }
             Ok(answer)
         });
@@ -204,13 +206,15 @@ async fn write(
     client: &Client,
     path: &str,
     home: Option<Stat>,
-    current: Option<Stat>,
+    Znode { data, stat: current }: Znode,
     text: &[u8],
     protects: bool,
 ) -> Result<(), StoreError> {
+    let [before, after] = [&data, text].map(|text| Proof::detach(text).map(|(text, _)| text));
+    let is_only_new_proof = after.is_some() && before == after && current.is_some_and(|stat| stat.version == 0);
     let mode = match path {
         TOKEN => CreateMode::Ephemeral,
-        CLUSTER_STOP => CreateMode::Persistent,
+        CLUSTER_STOP if !is_only_new_proof => CreateMode::Persistent,
         _ => {
             let Some(stat) = current else {
                 make(client, HOME, protects).await?;
@@ -248,7 +252,8 @@ async fn write(
             return Err(StoreError::Conflict);
         }
     }
-    Ok(())
+    // The next try knows the place that the proof must cover.
+    if after.is_some() { Err(StoreError::Conflict) } else { Ok(()) }
 }
 
 async fn write_presence(

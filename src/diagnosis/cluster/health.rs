@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::assessment::{self, Assessment, NodeState, NodeVerdict, Observation, Subject, Supervisor, Warning};
+use crate::cluster::documents::keys::outsiders;
 use crate::cluster::safety::plain;
 use crate::cluster::safety::verdict::{MemberState, SafetyPolicy, Verdict, judge};
 use crate::diagnosis::Obstacle;
@@ -34,6 +35,7 @@ impl ClusterStatus<'_> {
         seen.warnings
             .extend(problems.iter().filter(|it| it.code != assessment::UNREAD).filter_map(Warning::of_problem));
         seen.warnings.extend(self.clocks().iter().map(|text| Warning::of_clock(text)));
+        seen.warnings.extend(outsiders(&self.last_known).into_iter().map(Warning::of_key));
         // A presence has no room for all reasons, and may be impossible to write. But a node counts as healthy only
         // when the others can know that.
         if let Some(own) = &self.own_report {

@@ -215,7 +215,7 @@ async fn alter_stopped(
     if alteration.values.is_empty() {
         return Ok(());
     }
-    let Store::ZooKeeper(session) = store else {
+    let Some(session) = store.zookeeper() else {
         return match active_controller(config).await?.alter(&[alteration], REQUEST_TIMEOUT).await {
             Err(error) if !error.is(Reason::BrokerIdNotRegistered) && !is_ignored(&error) => Err(error.to_string()),
             Ok(()) | Err(_) => Ok(()),

@@ -132,7 +132,7 @@ pub(super) async fn read(
     {
         return Err(reason);
     }
-    if let Store::ZooKeeper(session) = store {
+    if let Some(session) = store.zookeeper() {
         check_listed(session, &metadata, topics, &absent, deadline.left()).await?;
     }
     let each = metadata.topics.iter_mut().map(|(name, topic)| (name.as_str(), &mut topic.partitions));
@@ -216,7 +216,7 @@ pub(super) async fn assignments(
     struct Assignment {
         partitions: BTreeMap<i32, Vec<BrokerId>>,
     }
-    let (Store::ZooKeeper(session), topics) = (store, &topics) else { return Ok(BTreeMap::new()) };
+    let (Some(session), topics) = (store.zookeeper(), &topics) else { return Ok(BTreeMap::new()) };
     let read = session.ask(deadline.left(), |client| async move {
         client.sync("/brokers/topics").await?;
         let names = if let Some(names) = topics { names.clone() } else { client.list_children(DELETIONS).await? };
@@ -306,7 +306,7 @@ impl Cluster {
     ) -> Result<Values, String> {
         let topics: Vec<Resource> = topics.iter().map(|name| Resource::Topic((*name).to_owned())).collect();
         // Kafka 2.6 hides the values of the rates, as if they were passwords.
-        if let Store::ZooKeeper(session) = store {
+        if let Some(session) = store.zookeeper() {
             let up = observed.layout.brokers.keys().filter(|broker| observed.is_up(**broker));
             let resources: Vec<Resource> = up.map(|broker| Resource::Broker(*broker)).chain(topics).collect();
             let paths = &resources.iter().map(ConfigZnode::path).collect::<Vec<_>>();

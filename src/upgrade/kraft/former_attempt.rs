@@ -1,8 +1,10 @@
-//! Removes the controller's data that an abandoned migration from ZooKeeper to KRaft left. `runtime::shared_documents` calls it
+//! Moves aside the controller's data that an abandoned migration from ZooKeeper to KRaft left. `work::choose` calls it
 //! before the next attempt copies the metadata. Controllers of a new attempt must start on empty disks: with old data
 //! they delete topics that they do not know (`upgrade::kraft::proofs`).
 //!
-//! Effects: deletes files of the controller.
+//! The data stays in a subdirectory, which Kafka ignores. A rename needs neither time nor room.
+//!
+//! Effects: renames files of the controller; reads which JVMs run; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -13,17 +15,22 @@ use std::path::Path;
 use crate::checks::is_blank;
 use crate::checks::start_facts::METADATA_LOG;
 use crate::config::Config;
+use crate::jvm::running_roles;
+use crate::machine::clock::unix_millis;
 use crate::model::Role;
 use crate::plan::features;
 use crate::plan::properties::parse;
 
 const META: &str = "meta.properties";
 
-/// Removes the data of this node's controller if it belongs to `cluster`. The caller must make sure that this node's
-/// controller is not running. Data of another cluster stays, and prevents the start.
-pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
+/// Moves the data of this node's controller if it belongs to `cluster`. Data of another cluster stays, and prevents the
+/// start.
+pub fn move_aside(config: &Config, cluster: &str) -> io::Result<()> {
     if !config.with_controllers().is_some_and(|config| config.this_node().roles.controller) {
         return Ok(());
+    }
+    if running_roles(&config.paths.state_dir).contains(&Role::Controller) {
+        return Err(io::Error::other("the controller of an earlier attempt to migrate still runs"));
     }
     if !config.controller.data_dir.is_dir() {
         let place = config.controller.data_dir.display();
@@ -41,11 +48,14 @@ pub fn remove(config: &Config, cluster: &str) -> io::Result<()> {
             return Ok(());
         }
     }
-    // Remove meta.properties last, so that an interrupted removal is repeated.
-    ignore_not_found(fs::remove_file(data.join(features::FILE)))?;
-    ignore_not_found(fs::remove_dir_all(data.join(METADATA_LOG)))?;
+    // The copy goes first and meta.properties last, so that an interrupted move is repeated.
     ignore_not_found(fs::remove_file(&copy))?;
-    ignore_not_found(fs::remove_file(data.join(META)))?;
+    let aside = data.join(format!("former.{}", unix_millis()));
+    for name in [features::FILE, METADATA_LOG, META].into_iter().filter(|name| data.join(name).exists()) {
+        fs::create_dir_all(&aside)?;
+        fs::rename(data.join(name), aside.join(name))?;
+    }
+    ignore_not_found(sync(&aside))?;
     // Sync, so that a power failure cannot bring the old metadata back. If only the copy in `state_dir` came back,
     // `start_facts` would report a lost disk.
     ignore_not_found(sync(&directory))?;

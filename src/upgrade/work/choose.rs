@@ -1,6 +1,6 @@
 //! Records the release that this node runs after its next restart.
 //!
-//! Effects: writes files in `state_dir` and in the log directories; removes the controller's data of an abandoned
+//! Effects: writes files in `state_dir` and in the log directories; moves aside the controller's data of an abandoned
 //! migration.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
@@ -15,29 +15,49 @@ use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::machine::background;
 use crate::machine::background::spawn_blocking;
 use crate::machine::deadline::Deadline;
+use crate::machine::host::has_release;
 use crate::machine::node_release::{
     chosen_file, chosen_release, copies_in_data, offsets_file, read_release, release_text,
 };
 use crate::model::{MigrationPhase, Release};
 use crate::plan::features::UNREADABLE_OFFSETS;
 use crate::upgrade::kraft::former_attempt;
+use crate::upgrade::stages::entry::Own;
 
 /// How long a data directory may take for one small file.
 const DATA_LIMIT: Duration = Duration::from_secs(3);
 const FILE_MODE: u32 = 0o640;
+
+/// Fails if this node's own files contradict an order to change to `release`.
+pub async fn may_enter(config: &Config, release: &Release) -> Result<(), String> {
+    let (config, next) = (config.clone(), release.clone());
+    let refusal = move || {
+        let mut versions = [Some(next.kafka.as_str()), next.bridge()].into_iter().flatten();
+        own(&config, chosen_release(&config).as_ref()).refusal_of_step(&next).or_else(|| {
+            let kafka = versions.find(|kafka| !has_release(&config, kafka))?;
+            Some(format!("Kafka {kafka} is not installed here; as root, run kafka-node setup --kafka {kafka}"))
+        })
+    };
+    let refusal = spawn_blocking(refusal).await.map_err(|error| error.to_string())?;
+    refusal.map_or(Ok(()), |reason| Err(format!("this node does not change to {release}: {reason}")))
+}
+
+/// The state of a node that has `chosen` this release.
+pub(super) fn own<'a>(config: &Config, chosen: Option<&'a Release>) -> Own<'a> {
+    let files = config.origin.in_phase(None).config();
+    Own { has_zookeeper: files.is_ok_and(|files| files.uses_zookeeper()), chosen }
+}
 
 /// Writes the release that this node runs after its next restart; `None` stands for the one in `[kafka] home`.
 pub async fn choose(config: &Config, release: Option<Release>) -> io::Result<()> {
     let config = config.clone();
     let write = move || {
         let Some(release) = release else { return remove_whole(&chosen_file(&config)) };
-        // Remove the data of a former migration only when the node first enters this phase: later, its controller has
-        // data of the current attempt.
-        let is_first_entry = chosen_release(&config).and_then(|chosen| chosen.phase()) < Some(MigrationPhase::Copying);
-        if let Some(migration) =
-            release.migration.as_ref().filter(|it| is_first_entry && it.phase == MigrationPhase::Copying)
+        let chosen = chosen_release(&config);
+        if let Some(migration) = &release.migration
+            && own(&config, chosen.as_ref()).begins_attempt(&release)
         {
-            former_attempt::remove(&config, &migration.cluster)?;
+            former_attempt::move_aside(&config, &migration.cluster)?;
         }
         save(&config, &release)
     };

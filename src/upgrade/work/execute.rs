@@ -29,7 +29,7 @@ use crate::workflow::setup::RootUnit;
 use crate::workflow::worker::{self, Outcome, Turn, Worker};
 
 use super::answer::{answer, set_up};
-use super::choose::choose;
+use super::choose::{choose, may_enter};
 use super::features::raise;
 use super::keep::keep;
 use super::next_release::prepare;
@@ -193,6 +193,7 @@ impl UpgradeWorker<'_> {
                 store.edit(REQUEST_TIMEOUT, |doc| Ok(work.linked(doc, &link))).await?;
             }
             Task::Choose(release) => {
+                may_enter(config, release).await?;
                 let chosen = choose(config, Some(release.clone())).await;
                 chosen.map_err(|error| format!("cannot save which Kafka release this node will run: {error}"))?;
             }

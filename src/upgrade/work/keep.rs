@@ -14,7 +14,7 @@ use crate::report::status::jvms;
 use crate::upgrade::stages::aborted::former_choice;
 use crate::upgrade::stages::document::Upgrade;
 
-use super::choose::choose;
+use super::choose::{choose, may_enter};
 
 /// Returns whether the node has returned to the `former` release.
 pub async fn keep(config: &Config, upgrade: &Upgrade, former: &Release) -> io::Result<bool> {
@@ -25,6 +25,7 @@ pub async fn keep(config: &Config, upgrade: &Upgrade, former: &Release) -> io::R
     if !upgrade.returns_to(former, chosen_release(config).as_ref(), &releases) {
         return Ok(false);
     }
+    may_enter(config, former).await.map_err(io::Error::other)?;
     let recorded = gone_back.and_then(|record| record.chosen());
     let before = former_choice(former, recorded, release_in(&config.kafka.home).as_deref());
     choose(config, before).await.map(|()| true)

@@ -10,15 +10,15 @@ use std::io;
 use std::time::Duration;
 
 use crate::client::kafka::bootstrap::connect_to_any;
-use crate::cluster::store::Store;
+use crate::cluster::store::{Store, StoreError, Trust};
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
-use crate::machine::host::{HostRoot, facts, releases};
+use crate::machine::host::{HostRoot, facts, has_release, releases};
 use crate::machine::node_release::{chosen_file, chosen_release, last_run};
 use crate::model::{MigrationPhase, Release, Role, Version};
 use crate::upgrade::stages::document::UpgradeDoc;
 
-use super::choose::{copy_to_data, read_from_data, save};
+use super::choose::{copy_to_data, own, read_from_data, save};
 
 /// Between two tries to read the upgrade.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -39,6 +39,7 @@ pub fn recall(config: &Config, ask_cluster: impl FnOnce() -> Option<Release>) ->
     let is_new = config.uses_controllers() && !config.paths.state_dir.join(Role::Kafka.as_str()).exists();
     let may_have_lost_it = in_data.is_some() || is_new || has_later && last.as_ref() != Some(&in_home);
     let asked = (may_have_lost_it && config.nodes.len() > 1).then(ask_cluster).flatten();
+    let asked = asked.filter(|asked| own(config, in_data.as_ref()).contradiction(asked).is_none());
     let release = asked.and_then(|asked| adopted(asked, &in_home)).or_else(|| adopted(in_data?, &in_home));
     release.map(|release| save(config, &release).map(|()| release)).transpose()
 }
@@ -69,25 +70,41 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     let read = async || {
         for place in &places {
             let store = Store::of(place);
-            let read = store.read_with_roll::<UpgradeDoc>(limit / 3).await;
+            let read = own_release(config, &store, limit / 3).await;
             store.close().await;
-            if let Ok(documents) = read {
-                return Ok(documents);
+            if let Ok(release) = read {
+                return Ok(release);
             }
             // A new cluster has had no upgrade.
-            if matches!(&store, Store::ZooKeeper(session) if session.lacks_chroot()) {
+            if store.zookeeper().is_some_and(|session| session.lacks_chroot()) {
                 return Ok(Default::default());
             }
         }
         Err(())
     };
     // ZooKeeper refuses sessions during an election, and the stop of this node may have caused one.
-    let (doc, roll) = match config.kind {
+    match config.kind {
         ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => poll(last_try, PAUSE, read).await,
         ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => read().await,
     }
-    .ok()?;
-    doc.upgrade?.release_of(&config.this_node().name, roll.as_ref())
+    .ok()?
+}
+
+/// An upgrade without a proof may be older than the key. But a client may have written it too, so it must not keep the
+/// node from starting with a release that does not exist.
+async fn own_release(config: &Config, store: &Store, limit: Duration) -> Result<Option<Release>, StoreError> {
+    let read = async |trust| {
+        let (doc, roll) = store.trusting(trust).read_with_roll::<UpgradeDoc>(limit).await?;
+        Ok::<_, StoreError>(doc.upgrade.and_then(|it| it.release_of(&config.this_node().name, roll.as_ref())))
+    };
+    match read(Trust::Proven).await {
+        Ok(Some(release)) => return Ok(Some(release)),
+        Err(error) if !error.is_unproven() => return Err(error),
+        Ok(None) | Err(_) => {}
+    }
+    // Without its phase, the node would start a ZooKeeper server that the cluster no longer has.
+    let needs_phase = |release: &Release| release.migration.is_some() && config.uses_zookeeper();
+    Ok(read(Trust::Any).await?.filter(|release| needs_phase(release) || has_release(config, &release.kafka)))
 }
 
 #[cfg(test)]

@@ -81,7 +81,12 @@ impl Bed {
             provided(java),
         );
         fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
+        crate::keyed::copy_key_beside(&dir.path().join("kafka-node.toml"));
         Bed { logs: dir.path().to_owned(), dir, running: (0..nodes).map(|_| None).collect(), shares_archives: true }
+    }
+
+    pub fn remove_key(&self) {
+        fs::remove_file(self.config().with_file_name("cluster.key")).expect("the key");
     }
 
     /// The nodes get none of the shared class data archives, so they create their own.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kafka_node::apply::document::ApplyDoc;
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
-use kafka_node::cluster::store::Store;
 use kafka_node::model::{ChallengeOutcome, NodeName, Presence, SharedOutcome};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
@@ -21,7 +20,7 @@ fn node() -> NodeName {
 /// The supervisor of the node, which has published its presence but takes no challenges yet.
 async fn present(session: ZooKeeperSession) -> Arc<ZooKeeperSession> {
     let session = Arc::new(session);
-    let outcome = Store::ZooKeeper(Arc::clone(&session))
+    let outcome = super::ensemble::store_in(Arc::clone(&session))
         .exchange::<UpgradeDoc, ApplyDoc>(&identity(1), &Presence::default(), LIMIT)
         .await;
     assert!(matches!(outcome, SharedOutcome::Seen(_)), "{outcome:?}");

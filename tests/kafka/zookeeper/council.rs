@@ -67,9 +67,11 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: true,
             watchdog_off: None,
         }
     );
@@ -104,7 +106,7 @@ async fn facts_are_written_when_they_change_and_do_not_touch_the_presence() {
     let with = |free| Presence { facts: Some(Box::new(facts(free))), ..well() };
     let seen = async || -> Vec<NodeFacts> {
         let online = next.presences(LIMIT).await.expect("the presences");
-        online.into_iter().map(|node| node.expect("a presence").facts).collect()
+        online.into_iter().map(|node| NodeFacts { keys: None, ..node.expect("a presence").facts }).collect()
     };
     exchange(&session, &identity(1), &well()).await;
     let presence = room.stat(PRESENCE).await;

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
-use kafka_node::cluster::store::Store;
+use kafka_node::cluster::store::{Notary, Store};
 use kafka_node::model::SessionId;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
@@ -207,5 +207,9 @@ pub async fn until<F: Future<Output = bool>>(what: &str, fact: impl Fn() -> F) {
 
 /// The store for shared data in the ensemble of these servers.
 pub fn store(servers: String) -> Store {
-    Store::ZooKeeper(Arc::new(ZooKeeperSession::new(servers)))
+    store_in(Arc::new(ZooKeeperSession::new(servers)))
+}
+
+pub fn store_in(session: Arc<ZooKeeperSession>) -> Store {
+    Store::in_session(session, Notary::of(&crate::keyed::config("node = [{ name = 'n', id = 1 }]", "n")))
 }

@@ -3,7 +3,7 @@
 use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::safety::snapshot::read_snapshot;
 use kafka_node::cluster::store::{Procedure, Store};
-use kafka_node::config::{self, Config};
+use kafka_node::config::Config;
 use kafka_node::model::{Awaited, MigrationPhase, NodeFacts, Presence, Release, WorkKind, WorkTask};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node::upgrade::stages::stage::target;
@@ -24,7 +24,7 @@ const NODES: &str = "kafka.advertised = 'address'\n\
                      [[node]]\nname = 'b'\nid = 12\ncontroller_id = 2\naddress = '127.0.98.12'\n";
 
 fn read(node: &str, keys: &str) -> Config {
-    config::read(&[("test".to_owned(), format!("{keys}\n{NODES}"))], Some(node), &[]).expect("a configuration")
+    crate::keyed::config(&format!("{keys}\n{NODES}"), node)
 }
 
 fn with_zookeeper(node: &str, room: &Room) -> Config {

@@ -18,7 +18,7 @@ use super::lock::{LOCK, identity};
 
 const ROLL: &str = "/kafka-node/roll";
 const UPGRADE: &str = "/kafka-node/upgrade";
-const ORDER: &str = "/kafka-node/power-down";
+pub const ORDER: &str = "/kafka-node/power-down";
 
 /// Writes a znode as another program would.
 pub async fn overwrite(room: &Room, path: &str, content: &[u8]) {
@@ -48,7 +48,12 @@ impl Machine {
             node(2)
         );
         std::fs::write(dir.path().join("kafka-node.toml"), text).expect("the configuration");
+        crate::keyed::copy_key_beside(&dir.path().join("kafka-node.toml"));
         Machine(dir)
+    }
+
+    pub fn key(&self) -> std::path::PathBuf {
+        self.0.path().join("cluster.key")
     }
 
     /// Runs a command, and checks its exit code and its output.

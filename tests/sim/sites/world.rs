@@ -347,9 +347,11 @@ impl World {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             watchdog_off: None,
         }
     }

@@ -8,13 +8,15 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 
+use super::proof::Doubt;
+
 /// The largest document that is written or parsed, in bytes. ZooKeeper itself refuses more than 1 MiB.
 pub const MAX_SIZE: usize = 512 * 1024;
 const VERSION: u64 = 1;
 /// The maximum length of a text in bytes; longer texts are truncated. A host name has at most 253.
 const MAX_TEXT: usize = 500;
 
-/// The reason why a document cannot be parsed. Only an operator may replace such a document (`repair`).
+/// The reason why a document cannot be used. Only an operator may replace such a document (`repair`).
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ParseError {
     #[error("{0}")]
@@ -22,6 +24,8 @@ pub enum ParseError {
     /// The document has a later format version, so it is not damaged.
     #[error("{0}; install the same kafka-node release on all nodes")]
     LaterRelease(String),
+    #[error("this order is ignored, because {0}")]
+    Unproven(Doubt),
 }
 
 impl ParseError {

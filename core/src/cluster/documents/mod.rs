@@ -4,8 +4,10 @@
 pub mod error;
 pub mod fingerprint;
 pub mod json;
+pub mod keys;
 pub mod lock;
 pub mod presence;
 pub mod procedure;
+pub mod proof;
 pub mod roll;
 pub mod workflow;

@@ -14,6 +14,11 @@ pub trait Procedure: Clone + Default + PartialEq + Send + 'static {
 
     fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
     fn render(&self) -> String;
+    /// What may count of it without a proof; `None` if it orders something. An open question is dropped: a command that
+    /// has died can leave one.
+    fn as_finished(&self) -> Option<Self>;
+    /// The id for the rolling restart of the next stage, unless the work is over.
+    fn next_roll(&self) -> Option<String>;
     /// What `node` has to do and to show; `None` if nothing. `roll` is the last rolling restart.
     fn seen_by(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Self::Seen>;
     /// What it awaits from a person, apart from a pause of its rolling restart.

@@ -244,6 +244,11 @@ impl Order {
         }
     }
 
+    /// Work can be paused and ended without the key, and whoever has written it.
+    pub fn needs_proof(self) -> bool {
+        matches!(self, Order::Resume { .. })
+    }
+
     /// The state of the work after the order.
     pub fn state(self, by: &str) -> RollState {
         match self {

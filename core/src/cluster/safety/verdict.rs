@@ -14,8 +14,8 @@ use crate::cluster::documents::json::{self, ParseError};
 use crate::cluster::documents::presence::PresenceSeen;
 use crate::config::Config;
 use crate::model::{
-    BrokerId, Counted, Denial, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role, SafetyMessage, SafetyOutcome,
-    SafetyRemark,
+    ALL_POWER_OFF, BrokerId, Counted, Denial, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role, SafetyMessage,
+    SafetyOutcome, SafetyRemark,
 };
 
 /// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some
@@ -40,6 +40,8 @@ pub struct ClusterSnapshot {
     pub left: Vec<NodeName>,
     /// The current order to stop all nodes, as text.
     pub cluster_stop: Option<String>,
+    /// A node has found that all machines power off, and may be gone since.
+    pub all_power_off: bool,
     /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
     pub damaged: Vec<String>,
     /// What could not be read, one text for each item. If there is any, it is not safe to stop a node, whatever the
@@ -231,8 +233,8 @@ pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
     // A machine that reboots will return, so its node still counts.
     let powers_off =
         |other: &&NodeSeen| other.presence.as_ref().map_or(other.powered_off, |presence| presence.powers_off);
-    if policy.powers_off && nodes.iter().all(powers_off) {
-        let order = "all machines are powering off".to_owned();
+    if policy.powers_off && (view.all_power_off || nodes.iter().all(powers_off)) {
+        let order = ALL_POWER_OFF.to_owned();
         return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order }] };
     }
     let mut verdict = Verdict { denials: vec![], remarks: vec![] };

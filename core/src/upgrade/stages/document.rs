@@ -165,6 +165,15 @@ impl Procedure for UpgradeDoc {
         }
     }
 
+    fn as_finished(&self) -> Option<UpgradeDoc> {
+        let downloads = self.check.as_ref().is_some_and(|check| check.sets_up);
+        (!downloads && self.next_roll().is_none()).then(|| self.without_question())
+    }
+
+    fn next_roll(&self) -> Option<String> {
+        self.flow().filter(|flow| !flow.is_over(None)).map(Workflow::roll_id)
+    }
+
     fn awaited(&self, roll: Option<&RollDoc>) -> Option<Awaited> {
         self.upgrade.as_ref()?.awaited_finish(roll)
     }
@@ -205,6 +214,19 @@ impl Procedure for UpgradeDoc {
             reversible: !upgrade.has_raised(roll),
             task: upgrade.admission().or_else(|| upgrade.task(node, roll)),
         })
+    }
+}
+
+impl UpgradeDoc {
+    /// The upgrade asks again before each step that only an operator may begin.
+    pub fn without_consents(&self) -> UpgradeDoc {
+        let upgrade = self.upgrade.clone().map(|upgrade| Upgrade {
+            through: upgrade.leaves_zookeeper,
+            is_agreed: false,
+            examined: None,
+            ..upgrade
+        });
+        UpgradeDoc { check: None, upgrade }
     }
 }
 

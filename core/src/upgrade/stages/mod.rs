@@ -2,6 +2,7 @@
 
 pub mod aborted;
 pub mod document;
+pub mod entry;
 pub mod features;
 pub mod finish;
 pub mod link;

@@ -1,7 +1,9 @@
 //! The time limits of a stop, of a power-off, and of the return after a step in a rolling restart.
 
 use kafka_node_core::cluster::documents::roll::RollDoc;
-use kafka_node_core::model::{JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome};
+use kafka_node_core::model::{
+    Binds, ClusterStop, JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome,
+};
 
 use super::*;
 
@@ -88,18 +90,24 @@ fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
 impl Driver {
     /// The node reads that it holds the lock, and has this task.
     fn reads(&mut self, roll: RollTask) {
+        self.reads_with(roll, None);
+    }
+
+    fn reads_with(&mut self, roll: RollTask, cluster_stop: Option<ClusterStop>) {
         let shared = SharedState {
             lock: LockSeen::Ours,
             roll,
-            cluster_stop: None,
+            cluster_stop,
             witnesses: Vec::new(),
             upgrade: None,
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });
@@ -380,4 +388,25 @@ fn long_futile_collections_of_java_25_are_no_progress_of_a_stop() {
     driver.stop();
     driver.polls(305, collects_in_vain);
     assert!(driver.kills() && !driver.says("makes progress"));
+}
+
+#[test]
+fn an_order_to_stop_all_nodes_stops_only_those_that_it_binds() {
+    for (binds, powers_off, stops) in [
+        (Binds::All, false, true),
+        (Binds::PoweringOff, true, true),
+        (Binds::PoweringOff, false, false),
+        (Binds::Nobody, true, false),
+        (Binds::Nobody, false, false),
+    ] {
+        let mut driver = Driver::gated(Roles::BOTH, None, &FoundRuns::default(), Gate::Always);
+        serve(&mut driver);
+        driver.reads(RollTask::Rest);
+        if powers_off {
+            driver.stop();
+        }
+        driver.works(6, &if powers_off { POWER_OFF } else { SystemOutcome::Staying });
+        driver.reads_with(RollTask::Rest, Some(ClusterStop { number: 1, text: "requested".to_owned(), binds }));
+        assert_eq!(driver.ends(Role::Kafka), stops, "{binds:?}, {powers_off}");
+    }
 }

@@ -1,5 +1,5 @@
-//! Three nodes change from the last release of kafka-node to this build, one by one and under load, and one goes back.
-//! `apply` works in between, whichever version gives the command and whichever answers.
+//! Three nodes of an open cluster change from the last release of kafka-node to this build, one by one and under load.
+//! They get their key, complete what the last release has begun, and one goes back.
 //!
 //! `xtask/src/fetch/last_release.rs` names that release. Both programs may report the same version, so only
 //! `/proc/PID/exe` tells them apart.
@@ -38,47 +38,23 @@ fn replace_package(bed: &Bed, n: usize, program: &Path) {
     }
 }
 
-/// The node on which `apply` runs, and the only node whose entry has changed.
-struct Nodes {
-    commanding: usize,
-    edited: usize,
+#[track_caller]
+fn is_refused(bed: &Bed, n: usize, command: &str, wanted: &str) {
+    let (is_ok, said) = say(bed, n, &Vec::from_iter(command.split(' ')));
+    assert!(!is_ok && said.contains(wanted), "{command} on kafkanode{n}: {said}");
 }
 
-/// Only the edited node can find the mistake, because only its Kafka judges the value.
-fn is_refused_by(bed: &Bed, Nodes { commanding, edited }: Nodes) {
-    let before = jvms(bed);
-    let valid = fs::read_to_string(bed.config()).expect("the configuration");
-    set_threads(bed, edited, "eight");
-    let (is_applied, said) = say(bed, commanding, &["apply", "--yes"]);
-    let refusals = Vec::from_iter(said.lines().filter(|line| line.contains("refuses num.io.threads")));
-    let prefix = format!("  kafkanode{edited}: setting-refused: ");
-    assert!(!is_applied && matches!(refusals[..], [only] if only.starts_with(&prefix)), "{said}");
-    fs::write(bed.config(), valid).expect("written");
-    assert_eq!(jvms(bed), before, "a JVM has restarted");
-}
-
-fn restarts_one_broker(bed: &Bed, Nodes { commanding, edited }: Nodes, threads: &str) {
-    let before = jvms(bed);
-    set_threads(bed, edited, threads);
-    let said = succeeds(bed, commanding, "apply --yes", "the change is done");
-    let is_reason =
-        |line: &str| line.contains(&format!("kafkanode{edited} kafka: ")) && line.contains("num.io.threads: ");
-    assert!(said.lines().any(is_reason), "the plan has no reason: {said}");
-    let after = jvms(bed);
-    let restarted = Vec::from_iter(NODES.into_iter().filter(|n| after[n - 1] != before[n - 1]));
-    assert_eq!(restarted, [edited]);
-    let properties = fs::read_to_string(bed.node_dir(edited).join("run/server.properties")).expect("its properties");
-    assert!(properties.contains(&format!("\nnum.io.threads={threads}\n")), "{properties}");
-}
-
-/// Sets `num.io.threads` in the entry of node `n`.
-fn set_threads(bed: &Bed, n: usize, value: &str) {
-    let text = fs::read_to_string(bed.config()).expect("the configuration");
-    let comment = format!("# node {n}");
-    let others: String = text.lines().filter(|line| !line.ends_with(&comment)).flat_map(|line| [line, "\n"]).collect();
-    let id = format!("\nid = {n}\n");
-    let edited = others.replace(&id, &format!("{id}properties.'num.io.threads' = '{value}' {comment}\n"));
-    fs::write(bed.config(), edited).expect("written");
+/// The safety check, the lock and the watchdog's switch work from both sides, and need no key.
+fn share_what_is_no_order(bed: &Bed, one: usize, other: usize) {
+    for (writer, reader) in [(one, other), (other, one)] {
+        bed.until(writer, "safe to stop", START, |_| say(bed, writer, &["can-reboot"]).0);
+        succeeds(bed, writer, "watchdog off --cluster --because test", "");
+        succeeds(bed, reader, "status --cluster", "watchdog: off");
+        succeeds(bed, reader, "watchdog on --cluster", "");
+    }
+    super::past::tour::take_lock(bed);
+    [one, other].into_iter().for_each(|n| is_refused(bed, n, "can-reboot", "lock-taken"));
+    succeeds(bed, other, "lock release --holder dead --because test", "was released");
 }
 
 #[track_caller]
@@ -123,33 +99,40 @@ mod variants {
         let old = &PathBuf::from(provided("KAFKA_NODE_TEST_LAST_RELEASE"));
         let new = &program();
         assert!(!is_same(old, new), "{} is this build, not an earlier release", old.display());
+        bed.remove_key();
         NODES.into_iter().for_each(|n| bed.install(n, old));
         bed.start_all();
         assert_supervisors(&bed, [old, old, old]);
         create_topic(&bed);
         let load = Load::start(&bed, 9092, Path::new("/dev/null"));
 
+        succeeds(&bed, 1, "roll reload --pause-after-first", "roll resume");
+
         replace_package(&bed, 1, new);
         assert_supervisors(&bed, [new, old, old]);
-        is_refused_by(&bed, Nodes { commanding: 2, edited: 1 });
-        is_refused_by(&bed, Nodes { commanding: 1, edited: 2 });
-        restarts_one_broker(&bed, Nodes { commanding: 2, edited: 1 }, "5");
-        assert_supervisors(&bed, [new, old, old]);
+        share_what_is_no_order(&bed, 1, 2);
+        is_refused(&bed, 1, "apply --yes", "run kafka-node key create on one node");
+        succeeds(&bed, 1, "roll status", "1 of 3 nodes done");
 
         replace_package(&bed, 2, new);
-        restarts_one_broker(&bed, Nodes { commanding: 1, edited: 3 }, "6");
-        assert_supervisors(&bed, [new, new, old]);
-
-        // No old node takes part, so only this build writes the documents of the change, and the files of the restart.
         replace_package(&bed, 3, new);
-        restarts_one_broker(&bed, Nodes { commanding: 1, edited: 2 }, "7");
+        bed.until_printed(3, "why", "kafka-node key adopt");
+        succeeds(&bed, 1, "key create", "ssh root@127.0.221.3");
+        succeeds(&bed, 3, "key", "each node that runs has");
+        succeeds(&bed, 1, "key adopt --yes", "rolling reload of 3 nodes");
+        succeeds(&bed, 2, "roll resume", "");
+        succeeds(&bed, 2, "roll status --watch", "the rolling restart is done");
+
+        let before = jvms(&bed);
+        succeeds(&bed, 3, "roll restart", "the rolling restart is done");
+        assert!(jvms(&bed).iter().zip(before).all(|(now, before)| *now != before), "a node has not restarted");
         assert_supervisors(&bed, [new, new, new]);
 
         replace_package(&bed, 2, old);
-        succeeds(&bed, 2, "apply status", "restart kafka on kafkanode2");
-        succeeds(&bed, 2, "apply --dry-run", "nothing to do");
-        restarts_one_broker(&bed, Nodes { commanding: 2, edited: 2 }, "4");
         assert_supervisors(&bed, [new, old, new]);
+        succeeds(&bed, 2, "roll status", "3 of 3 nodes done");
+        is_refused(&bed, 1, "roll restart", "kafkanode2: node-too-old");
+        share_what_is_no_order(&bed, 1, 2);
         succeeds(&bed, 2, "verify", "checks passed");
 
         let expires = |n| bed.log_text(n).contains("__kafka_node_presence now has cleanup.policy=compact,delete");

@@ -7,7 +7,7 @@ mod pastes;
 #[path = "../../../support/subcommands.rs"]
 #[allow(dead_code)] // `tests/functions` needs the other lists
 mod subcommands;
-mod tour;
+pub mod tour;
 mod upgrades;
 
 use std::cell::{Cell, RefCell};

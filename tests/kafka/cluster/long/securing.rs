@@ -122,6 +122,8 @@ fn secure(bed: &mut Bed, fault: impl FnOnce(&mut Bed, &Load)) -> (Load, Stranger
     allow(bed, "app");
     let load = Load::start(bed, 9094, &allowed);
     anonymous.has_lost_nothing();
+    // From here on, the passwords of the nodes prove all orders.
+    bed.remove_key();
     run(bed, "apply resume --force", true, "running");
     run(bed, "apply status --watch", true, "the change is done");
     let strangers = Strangers::start(bed, denied);

@@ -199,9 +199,11 @@ impl World {
             upgrade: None,
             change: None,
             awaited: Vec::new(),
+            unproven: Vec::new(),
             is_applied: false,
             is_braked: brakes.any(|it| it.quota.or(it.demand).is_some()),
             actions_off: Vec::new(),
+            are_switches_unproven: false,
             damaged: Vec::new(),
             watchdog_off: None,
         }

@@ -141,6 +141,8 @@ impl Tour {
             "actions act all --cluster",
             "elect-leaders",
             "upgrade-work",
+            "key create --replace",
+            "key adopt --yes",
             "roll reload --yes",
         ] {
             self.run(command, "");
@@ -304,7 +306,7 @@ pub fn is_healthy(bed: &Bed) {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn take_lock(bed: &Bed) {
+pub async fn take_lock(bed: &Bed) {
     let store = Store::of(&bed.load(1).expect("valid"));
     let [machine, boot, life, version, config] = ["machine", "boot", "life", "version", "config"].map(str::to_owned);
     let dead = NodeIdentity { node: NodeName::new("dead"), machine, boot, life, version, config };

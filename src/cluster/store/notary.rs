@@ -1,0 +1,167 @@
+//! Signs and examines the documents that give orders. `documents::proof` says what a proof covers.
+//!
+//! The keys are read again before each use, so that a key counts as soon as it is copied. A disk that hangs leaves the
+//! last ones in effect.
+//!
+//! Effects: reads the keys; reads and writes the ledger in `state_dir`; the clock.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+use crate::client::zookeeper::znode::{APPLY, ROLL, UPGRADE, WATCHDOG};
+use crate::cluster::documents::proof::{Doubt, Ledger, Place, Proof};
+use crate::config::Config;
+use crate::logs::lock;
+use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::background::spawn_blocking;
+use crate::machine::clock::unix_millis;
+use crate::security::cluster_key::{ClusterKeys, KeyFiles};
+use crate::security::file::{hash, read_file};
+
+use super::{CLUSTER_STOP, Document};
+
+/// The other documents only make a node wait, or tell a fact.
+const SIGNED: [&str; 5] = [ROLL, UPGRADE, APPLY, CLUSTER_STOP, WATCHDOG];
+/// How long the disk may take for the first read, and for each later access.
+const FIRST_LIMIT: Duration = Duration::from_secs(2);
+const LATER_LIMIT: Duration = Duration::from_millis(200);
+
+pub(super) fn is_signed(path: &str) -> bool {
+    SIGNED.contains(&path)
+}
+
+pub struct Notary {
+    keys: KeyFiles,
+    ledger_file: PathBuf,
+    /// `None` before the first read.
+    known: Mutex<Option<Warrant>>,
+    /// The first read has ended, or has taken too long.
+    has_tried: AtomicBool,
+    /// Locked during each access to the files, so that a disk that hangs holds only one thread. It has what the ledger's
+    /// file had at the last access.
+    files: Arc<tokio::sync::Mutex<Ledger>>,
+}
+
+/// The keys and the ledger at one moment. A document must be read after that moment, or it may seem outdated.
+#[derive(Clone, Default)]
+pub(super) struct Warrant {
+    pub keys: ClusterKeys,
+    pub ledger: Ledger,
+}
+
+impl fmt::Debug for Notary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Notary")
+    }
+}
+
+impl Notary {
+    pub fn of(config: &Config) -> Arc<Notary> {
+        Arc::new(Notary {
+            keys: KeyFiles::of(config),
+            ledger_file: config.paths.state_dir.join("orders-seen"),
+            known: Mutex::default(),
+            has_tried: AtomicBool::default(),
+            files: Arc::default(),
+        })
+    }
+
+    /// It has no key if the disk has never delivered one.
+    pub(super) async fn warrant(self: &Arc<Self>) -> Warrant {
+        if self.has_tried.load(Ordering::Relaxed) {
+            self.unless_busy(Notary::read).await;
+        } else {
+            let first = async { self.access(Arc::clone(&self.files).lock_owned().await, Notary::read).await };
+            let _ = timeout(FIRST_LIMIT, first).await;
+            self.has_tried.store(true, Ordering::Relaxed);
+        }
+        lock(&self.known).clone().unwrap_or_default()
+    }
+
+    /// Adds `seen` to the ledger. If its file cannot be written, this process still has the entries.
+    pub(super) async fn remember(self: &Arc<Self>, seen: Ledger) {
+        lock(&self.known).iter_mut().for_each(|known| known.ledger.merge(seen.clone()));
+        self.unless_busy(Notary::write).await;
+    }
+
+    async fn unless_busy(self: &Arc<Self>, work: fn(&Notary, &mut Ledger)) {
+        if let Ok(stored) = Arc::clone(&self.files).try_lock_owned() {
+            let _ = timeout(LATER_LIMIT, self.access(stored, work)).await;
+        }
+    }
+
+    async fn access(self: &Arc<Self>, mut stored: OwnedMutexGuard<Ledger>, work: fn(&Notary, &mut Ledger)) {
+        let notary = Arc::clone(self);
+        let _ = spawn_blocking(move || work(&notary, &mut stored)).await;
+    }
+
+    fn read(&self, stored: &mut Ledger) {
+        let keys = self.keys.read();
+        *stored = read_file(&self.ledger_file).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let mut known = lock(&self.known);
+        let known = known.get_or_insert_default();
+        known.keys = keys;
+        known.ledger.merge(stored.clone());
+    }
+
+    fn write(&self, stored: &mut Ledger) {
+        let Some(ledger) = lock(&self.known).as_ref().map(|known| known.ledger.clone()) else { return };
+        let text = serde_json::to_vec(&ledger).unwrap_or_default(); // serializing strings and numbers cannot fail
+        if ledger != *stored && write_whole(&self.ledger_file, &text, 0o640, Durability::PowerCut).is_ok() {
+            *stored = ledger;
+        }
+    }
+}
+
+impl Warrant {
+    /// The document as it is `stored` at `path`, without its proof and with the verdict on that.
+    pub(super) fn examine(&self, path: &str, stored: Document) -> Document {
+        let missing = if self.keys.is_empty() { Doubt::NoKey } else { Doubt::NoProof };
+        let Some((text, Proof { serial, tags })) = Proof::detach(&stored.text) else {
+            return Document { serial: Err(missing), ..stored };
+        };
+        let serial = if self.keys.is_empty() {
+            Err(Doubt::NoKey)
+        } else if !self.keys.verify(&covered(path, &stored.place, serial, &text), &tags) {
+            Err(Doubt::WrongProof)
+        } else if self.ledger.is_outdated(path, serial) {
+            Err(Doubt::Replayed)
+        } else {
+            Ok(serial)
+        };
+        Document { text: text.into_bytes(), serial, ..stored }
+    }
+
+    /// What to store for `text` in place of the document `current`, which was examined.
+    pub(super) fn sign(&self, path: &str, current: &Document, text: &str) -> String {
+        let clock = u64::try_from(unix_millis()).unwrap_or_default();
+        self.sign_as(path, &current.place.next(), self.ledger.next_serial(path, current.serial.ok(), clock), text)
+    }
+
+    /// What to store for a copy of an examined `document` at another `place`. It has a proof if the original has one.
+    pub(super) fn copy(&self, path: &str, document: &Document, place: &Place) -> String {
+        let text = String::from_utf8_lossy(&document.text).into_owned();
+        document.serial.map(|serial| self.sign_as(path, place, serial, &text)).unwrap_or(text)
+    }
+
+    fn sign_as(&self, path: &str, place: &Place, serial: u64, text: &str) -> String {
+        if text.is_empty() || self.keys.is_empty() {
+            return text.to_owned();
+        }
+        Proof { serial, tags: self.keys.sign(&covered(path, place, serial, text)) }.attach_to(text)
+    }
+}
+
+/// It has the digest of the text, because it is signed once for each key.
+fn covered(path: &str, place: &Place, serial: u64, text: &str) -> [Vec<u8>; 5] {
+    let [version, serial] = [place.version, serial].map(|number| number.to_be_bytes().to_vec());
+    [path.into(), place.origin.as_str().into(), version, serial, hash(text.as_bytes())]
+}
