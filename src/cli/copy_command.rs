@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::security::cluster_key;
 use crate::setup::quoted;
 
 use super::DEFAULT_CONFIG;
@@ -20,6 +21,11 @@ pub(super) fn copy_command(path: &Path, address: &str, more: &[&Path]) -> String
     if path.file_name() != Some(name) {
         unpack = format!("{unpack} && mv {} {}", inside(path), name.display());
     }
+    // tar has given them the modes that they have here, where `setup` may not have run.
+    let key = cluster_key::file(path);
+    let of_group = [Some(name), key.file_name().filter(|_| more.contains(&key.as_path()))];
+    unpack += " && chmod 640";
+    unpack.extend(of_group.into_iter().flatten().map(|name| format!(" {}", name.display())));
     // ssh refuses the brackets of an IPv6 address.
     let host = address.trim_matches(['[', ']']);
     format!("tar -C {} -chf - {files} | ssh root@{host} {}", word(folder), quoted(&unpack))

@@ -14,10 +14,13 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 use toml::Table;
 
 use crate::config::{self, DEFAULT_FILE, NewCluster, Node, REPORT_ONLY};
-use crate::machine::atomic_write::{create_whole, edit_whole};
+use crate::machine::atomic_write::{create_whole, edit_whole, remove_whole};
 use crate::security::bundles::{self, Changes, Directory};
 use crate::security::cluster_key;
 use crate::security::file::is_missing;
+
+/// This file exists beside the configuration while `init` writes the certificates.
+const UNFINISHED: &str = ".init-unfinished";
 
 /// What [`write_new_cluster`] has found.
 pub(crate) struct Written {
@@ -28,7 +31,7 @@ pub(crate) struct Written {
 }
 
 /// Writes the file at the absolute `path`, and the key and the certificates beside it. The file comes last, because only
-/// that blocks another attempt; this uses the key and the CA that it finds.
+/// that blocks another attempt. That one continues with the certificates of the first, but with no others.
 pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result<Written, String> {
     let (shown, text) = (path.display().to_string(), cluster.text()?);
     let cannot = |error: io::Error| {
@@ -54,6 +57,16 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
         nodes.push(config::read(&files, Some(&new.name), &[]).map_err(reason)?.this_node().clone());
     }
 
+    let (certs, unfinished) = (bundles::beside(path), path.with_file_name(UNFINISHED));
+    let had_certificates = !is_missing(&certs);
+    if cluster.secured
+        && fs::read_dir(&certs).is_ok_and(|mut entries| entries.next().is_some())
+        && is_missing(&unfinished)
+    {
+        let help = "use another directory, or move them and cluster.key away";
+        return Err(format!("{} has the certificates and passwords of another cluster: {help}", certs.display()));
+    }
+
     create_directory(path).map_err(cannot)?;
     // Other comments are those of an earlier package, or of an operator.
     let mut copy = None;
@@ -64,25 +77,23 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
     if !had_key {
         cluster_key::create(path)?;
     }
-    let had_certificates = !is_missing(&bundles::beside(path));
     if cluster.secured {
-        create_bundles(&bundles::beside(path), &nodes, had_certificates)?;
+        create_whole(&unfinished, b"", 0o600).map_err(cannot)?;
+        create_bundles(&certs, &nodes)?;
     }
     match old {
         Some(_) => edit_whole(path, text.as_bytes()).map_err(cannot)?,
         // The group kafka may not exist yet, and the text has no secret. `setup` closes the file.
         None => create(path, text.as_bytes(), 0o644).map_err(cannot)?,
     }
+    remove_whole(&unfinished).map_err(cannot)?;
     Ok(Written { copy, had_key, had_certificates })
 }
 
-fn create_bundles(path: &Path, nodes: &[Node], existed: bool) -> Result<(), String> {
+fn create_bundles(path: &Path, nodes: &[Node]) -> Result<(), String> {
     let (now, changes) = (UnixTime::now(), Changes::default());
     let mut directory = Directory { path, nodes, installed: &[], served: Vec::new(), now, changes };
-    directory.create_for_new_cluster().map_err(|error| match existed {
-        true => format!("{error}\n  = help: if {} belongs to another cluster, move it away", path.display()),
-        false => error.to_string(),
-    })
+    directory.create_for_new_cluster().map_err(|error| error.to_string())
 }
 
 /// The drop-in of the `main` file that lets all automatic actions only report.

@@ -13,7 +13,7 @@ fn the_advised_release_runs_on_the_newest_java() {
     on_machine(
         r#"mount -t tmpfs tmpfs /usr/lib/jvm
         java() { install -D /dev/null /usr/lib/jvm/$1/bin/java; echo "JAVA_VERSION=$1.0.1" >/usr/lib/jvm/$1/release; }
-        says() { rm -f a.toml; kafka-node --config a.toml init k1 >said; cat said; grep -q "$1" said; }
+        says() { rm -rf a.toml certs; kafka-node --config a.toml init k1 >said; cat said; grep -q "$1" said; }
         says 'has no Java'
         java 11; says 'setup --kafka 3.9'; says 'has Java 11'
         java 21; says 'setup --kafka 4'"#,
@@ -26,7 +26,7 @@ fn a_machine_finds_its_node_in_the_file() {
         r#"unshare --uts --net sh -eux <<'END'
         hostname k2; ip link set lo up; ip address add 192.0.2.2/32 dev lo; export KAFKA_NODE_CONFIG=a.toml
         is() {
-            name=$1; shift; rm -f a.toml; kafka-node init "$@" >said; test -z "$(grep 'not among' said)"
+            name=$1; shift; rm -rf a.toml certs; kafka-node init "$@" >said; test -z "$(grep 'not among' said)"
             kafka-node setup --dry-run | grep "setup of $name:"
         }
         is k2.example.com k1.example.com k2.example.com

@@ -108,6 +108,7 @@ fn nothing_of_an_operator_is_lost() {
     }
     fs::write(&file, "# my notes\n[kafka]\n").expect("written");
     assert!(init(&file, "k2").1.contains("this machine, k1, is not among the nodes"));
+    fs::remove_dir_all(dir.path().join("certs")).expect("removed");
     refused("# other notes\n", "k1", "a.toml.orig exists");
     assert_eq!(text(&copy), "# my notes\n[kafka]\n");
     fs::create_dir(dir.path().join("conf.d")).expect("made");
@@ -182,7 +183,8 @@ fn a_second_attempt_succeeds_and_keeps_the_key_and_the_ca() {
     let dir = tempfile::tempdir().expect("a directory");
     let [file, key, certs] = ["a.toml", "cluster.key", "certs"].map(|name| dir.path().join(name));
     assert!(!init(&file, "k1,k2").0 && files_below(dir.path()).is_empty());
-    // The second bundle cannot be written.
+    // An attempt was interrupted, and now the second bundle cannot be written.
+    fs::write(dir.path().join(".init-unfinished"), "").expect("written");
     fs::create_dir(&certs).and_then(|()| fs::write(certs.join("k2"), "")).expect("written");
     let (is_done, said) = init(&file, "k1=192.0.2.9 k2=192.0.2.2");
     assert!(!is_done && said.contains("certs/k2") && !file.exists(), "{said}");
@@ -199,4 +201,14 @@ fn a_second_attempt_succeeds_and_keeps_the_key_and_the_ca() {
     let days =
         Vec::from_iter(all["certificates"].as_array().expect("a list").iter().map(|it| it["days_left"].as_i64()));
     assert!(days.len() == 3 && days.iter().all(|days| *days > Some(3640)), "{all}");
+}
+
+#[test]
+fn a_second_cluster_gets_neither_the_secrets_nor_the_bundles_of_the_first() {
+    let dir = tempfile::tempdir().expect("a directory");
+    assert!(init(&dir.path().join("a.toml"), "k1=192.0.2.1").0);
+    let before = files_below(dir.path());
+    let (is_done, said) = init(&dir.path().join("b.toml"), "k1=192.0.2.9");
+    assert!(!is_done && said.contains("of another cluster"), "{said}");
+    assert_eq!(files_below(dir.path()), before);
 }
