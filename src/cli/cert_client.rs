@@ -181,6 +181,10 @@ impl Application<'_, '_> {
             "\nKafka is not changed, because {why}.\nCreate the user, and give it rights. If it exists, the first \
              command sets its password to that of the files:\n{commands}"
         ));
+        if self.args.new_password {
+            let text = "only the files have the new password; run the first command before the application gets them";
+            return Err(Failure(Exit::TryLater, text.to_owned()));
+        }
         Ok(())
     }
 

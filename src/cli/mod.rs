@@ -301,7 +301,8 @@ Exit codes:
 Exit codes:
   0   done, or nothing to do
   1   refused or failed; show: there is no bundle, or a certificate is unusable
-  69  client: the cluster does not respond")]
+  69  client: the cluster does not respond
+  75  client --new-password: only the files were changed; run the printed command")]
     Cert(cert::CertArgs),
     /// Check, create or replace the key with which your orders are signed
     ///

@@ -334,7 +334,7 @@ fn client_keeps_its_password_prints_none_and_follows_the_ca() {
     assert_eq!(text("properties").matches("BEGIN CERTIFICATE").count(), 2);
     desk.shell("echo edited >certs/_clients/app.properties");
     desk.run("cert client app", 1, "--new-password");
-    desk.run("cert client app --new-password", 0, "");
+    desk.run("cert client app --new-password", 75, "only the files have the new password");
     assert!(password() != first && text("properties").contains(&password()));
 
     for words in
