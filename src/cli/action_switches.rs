@@ -12,9 +12,10 @@ use crate::config::Config;
 use crate::machine::clock::rfc3339;
 use crate::model::{ActionOff, Automatic, OffScope, SwitchChange, WatchdogOff};
 use crate::report::ask;
+use crate::report::watchdog_files::read_switches;
 
 use super::cluster_history::own_answer;
-use super::common::{fail, log_change, print, user_on, with_store};
+use super::common::{fail, log_change, now, print, user_on, with_store};
 use super::watchdog::{duration, reason};
 use super::watchdog_node::LocalNode;
 use super::{Exit, SourceArgs, load_running, with_running};
@@ -142,7 +143,8 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
             ));
         }
     }
-    if let Err(error) = store.switch_actions(change, REQUEST_TIMEOUT).await {
+    let known = read_switches(&config.paths.state_dir, &now());
+    if let Err(error) = store.switch_actions(change, &known, REQUEST_TIMEOUT).await {
         return fail(Exit::Unavailable, &format!("{}{help}", error.describe("the switch was changed")));
     }
     // The other nodes read it within seconds, and so does this one if it misses the request.

@@ -15,8 +15,10 @@ use crate::config::Config;
 use crate::machine::clock::rfc3339;
 use crate::model::{OffScope, SwitchChange, Version, WatchdogOff, systemd_span};
 use crate::report::watchdog::WatchdogReport;
+use crate::report::watchdog_files::read_switches;
+use crate::security::cluster_key::KeyFiles;
 
-use super::common::{fail, log_change, print, user_on, with_store};
+use super::common::{fail, log_change, now, print, user_on, with_store};
 use super::watchdog_node::{LocalNode, NodeError};
 use super::{Exit, SourceArgs, load_running};
 
@@ -138,7 +140,8 @@ fn switch_cluster(source: &SourceArgs, node: &LocalNode, off: Option<WatchdogOff
         Err(exit) => return failed(exit, "the other nodes were not changed, because the configuration is invalid"),
     };
     with_store(&config, async |store| {
-        if let Err(error) = store.set_watchdog(off.clone(), REQUEST_TIMEOUT).await {
+        let known = read_switches(&config.paths.state_dir, &now());
+        if let Err(error) = store.set_watchdog(off.clone(), &known, REQUEST_TIMEOUT).await {
             let outcome = if error.is_refusal() { "were not" } else { "may not have been" };
             return failed(Exit::Unavailable, &format!("the other nodes {outcome} changed: {error}"));
         }
@@ -182,10 +185,15 @@ async fn other_nodes(config: &Config, store: &Store, is_off: bool) -> Vec<String
         Ok(online) => online.into_iter().flatten().collect(),
         Err(error) => return vec![format!("cannot read which other nodes follow the switch: {error}")],
     };
+    let has_key = |node: &OnlineNode| node.facts.keys.as_ref().is_some_and(|keys| !keys.is_empty());
+    let lacks_key = KeyFiles::of(config).read().is_empty();
     let others = config.nodes.iter().map(|node| &node.name).filter(|name| **name != config.this_node().name);
     let notes = others.filter_map(|name| match online.iter().find(|online| online.node == *name) {
         None => Some(format!("kafka-node on {name} is down or unreachable; it follows when it can read the switch")),
         Some(online) if is_off => ignores_switch(online),
+        Some(online) if lacks_key && has_key(online) => {
+            Some(format!("{name} has a key and this node has none, so it stays off: repeat this command there"))
+        }
         Some(online) => online.watchdog_off.as_ref().map(|off| {
             format!("the watchdog is still {}; on that node: {}", off.describe(name.as_str()), off.scope.remedy())
         }),

@@ -19,7 +19,7 @@ use kafka_node::cluster::store::Store;
 use kafka_node::cluster::store::repair::Resettable;
 use kafka_node::config;
 use kafka_node::model::{
-    ActionMode, BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState,
+    ActionMode, BrokerId, FenceOutcome, LockSeen, NodeName, OffScope, Presence, SharedOutcome, SharedState, Switches,
     TOKEN_WITHHELD, TokenOutcome, WatchdogOff,
 };
 use kafka_node::upgrade::settings::apply;
@@ -203,10 +203,10 @@ async fn documents_are_shared_in_a_topic() {
 
     let (by, because, since) = ("ops".to_owned(), "peak".to_owned(), "2026-01-01T00:00:00Z".to_owned());
     let off = Some(WatchdogOff { by, because, since, until: None, scope: OffScope::Cluster });
-    assert_eq!(one.set_watchdog(off.clone(), LIMIT).await, Ok(()));
+    assert_eq!(one.set_watchdog(off.clone(), &Switches::default(), LIMIT).await, Ok(()));
     assert_eq!(exchange(&two, second).await.watchdog_off, off.map(Box::new));
     assert_eq!(one.take_token(first, "it hangs", LIMIT).await, TokenOutcome::Taken(TOKEN_WITHHELD.to_owned()));
-    assert_eq!(one.set_watchdog(None, LIMIT).await, Ok(()));
+    assert_eq!(one.set_watchdog(None, &Switches::default(), LIMIT).await, Ok(()));
     assert_eq!(exchange(&two, second).await.watchdog_off, None);
 
     assert_eq!(one.withdraw_cluster_stop(LIMIT).await, Ok(false));

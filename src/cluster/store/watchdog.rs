@@ -14,7 +14,7 @@ use crate::client::zookeeper::znode::WATCHDOG;
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
 use crate::machine::background::{Boxed, unboxed};
-use crate::model::{ActionOff, OffScope, SwitchChange, WatchdogOff};
+use crate::model::{ActionOff, OffScope, SwitchChange, Switches, WatchdogOff};
 
 use super::glance::Glance;
 use super::{Document, Store, StoreError};
@@ -28,6 +28,18 @@ struct SwitchDoc {
     actions: Vec<ActionOff>,
 }
 
+impl SwitchDoc {
+    /// The document that a command changes and signs. If the `stored` one has no proof, a client may have removed
+    /// switches from it that the nodes still keep, as this node's `known` ones show.
+    fn completed(self, stored: &Document, known: &Switches) -> SwitchDoc {
+        if !stored.is_doubtful() {
+            return self;
+        }
+        let (off, actions) = known.only_added(self.off.as_ref(), &self.actions);
+        SwitchDoc { off, actions }
+    }
+}
+
 impl Store {
     /// The switch of the cluster if it is off now, within `limit`.
     pub async fn read_watchdog(&self, limit: Duration) -> Result<Option<WatchdogOff>, StoreError> {
@@ -39,11 +51,16 @@ impl Store {
 
     /// Switches the watchdog off on all nodes, or on with `None`, within `limit`. This replaces a damaged document, but
     /// not one of a later kafka-node.
-    pub async fn set_watchdog(&self, off: Option<WatchdogOff>, limit: Duration) -> Result<(), StoreError> {
+    pub async fn set_watchdog(
+        &self,
+        off: Option<WatchdogOff>,
+        known: &Switches,
+        limit: Duration,
+    ) -> Result<(), StoreError> {
         let set = self.change(limit, WATCHDOG, |current| {
             let actions = match parse(&current.text) {
                 Err(why) if why.is_of_later_release() => return Err(StoreError::Invalid(WATCHDOG, why)),
-                parsed => parsed.unwrap_or_default().actions,
+                parsed => parsed.unwrap_or_default().completed(current, known).actions,
             };
             let text = json::render(&SwitchDoc { off: off.clone(), actions });
             Ok(((current.text != text.as_bytes() || current.is_doubtful()).then_some(text), ()))
@@ -52,9 +69,15 @@ impl Store {
     }
 
     /// Changes the switches of single actions on all nodes, within `limit`.
-    pub(crate) async fn switch_actions(&self, change: &SwitchChange, limit: Duration) -> Result<(), StoreError> {
+    pub(crate) async fn switch_actions(
+        &self,
+        change: &SwitchChange,
+        known: &Switches,
+        limit: Duration,
+    ) -> Result<(), StoreError> {
         let set = self.change(limit, WATCHDOG, |current| {
-            let mut doc = parse(&current.text).map_err(|why| StoreError::Invalid(WATCHDOG, why))?;
+            let mut doc =
+                parse(&current.text).map_err(|why| StoreError::Invalid(WATCHDOG, why))?.completed(current, known);
             doc.actions.retain(|it| !it.off.has_expired(&wall_clock()));
             change.apply_to(&mut doc.actions);
             Ok((Some(json::render(&doc)), ()))

@@ -36,7 +36,9 @@ pub fn recall(config: &Config, ask_cluster: impl FnOnce() -> Option<Release>) ->
     let last = last_run(config).map(|last| last.release);
     // Most nodes have never seen an upgrade, and their start does not wait for the cluster.
     let has_later = releases(config).iter().any(|release| Version::of(release) > Version::of(&in_home));
-    let is_new = config.uses_controllers() && !config.paths.state_dir.join(Role::Kafka.as_str()).exists();
+    let has_run = |role: Role| config.paths.state_dir.join(role.as_str()).exists();
+    let main_role = if config.this_node().roles.kafka { Role::Kafka } else { Role::Controller };
+    let is_new = config.uses_controllers() && !has_run(main_role);
     let may_have_lost_it = in_data.is_some() || is_new || has_later && last.as_ref() != Some(&in_home);
     let asked = (may_have_lost_it && config.nodes.len() > 1).then(ask_cluster).flatten();
     let asked = asked.filter(|asked| own(config, in_data.as_ref()).contradiction(asked).is_none());

@@ -4,8 +4,11 @@ use std::fs;
 
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::{Procedure, Trust};
-use kafka_node::model::documents::{ROLL, UPGRADE};
-use kafka_node::model::{ALL_POWER_OFF, Binds, NodeName, Release, RollTask, RollVerb, SharedState};
+use kafka_node::model::documents::{ROLL, UPGRADE, WATCHDOG};
+use kafka_node::model::{
+    ALL_POWER_OFF, ActionOff, Binds, NodeName, OffScope, Release, RollTask, RollVerb, SharedState, Switches,
+    WatchdogOff,
+};
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 
 use super::ensemble::{LIMIT, Room};
@@ -96,4 +99,20 @@ async fn work_without_a_proof_is_paused_without_the_key_and_continues_only_after
     machine.check("key adopt --yes", 0, &["no unfinished work"]);
     machine.check("upgrade resume --yes", 0, &[]);
     assert!(state(&room).await.upgrade.is_some_and(|it| it.task.is_some()));
+}
+
+#[tokio::test]
+async fn a_command_does_not_sign_that_a_client_has_removed_a_switch() {
+    let room = Room::new("switch-removed").await;
+    let [by, because, since] = ["ada", "test", "2026-01-01T00:00:00Z"].map(str::to_owned);
+    let off = WatchdogOff { by, because, since, until: None, scope: OffScope::Cluster };
+    let withheld = [ActionOff { action: "finish-upgrade".to_owned(), off: off.clone() }];
+    let mut known = Switches::default();
+    known.follow_actions_of_cluster(&withheld, "");
+    overwrite(&room, WATCHDOG, br#"{"v":1,"off":null}"#).await;
+    assert!(state(&room).await.are_switches_unproven);
+
+    room.store().set_watchdog(Some(off), &known, LIMIT).await.expect("switched");
+    let signed = state(&room).await;
+    assert_eq!((signed.are_switches_unproven, signed.actions_off), (false, withheld.into()));
 }

@@ -2,7 +2,7 @@
 
 use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
-use kafka_node::model::{NodeName, OffScope, Presence, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
+use kafka_node::model::{NodeName, OffScope, Presence, Switches, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
 use super::ensemble::{LIMIT, Room};
@@ -50,7 +50,7 @@ async fn every_node_reads_the_switch_and_none_gets_the_token() {
     assert_eq!(token(&room).await, TokenOutcome::Held);
 
     let expired = WatchdogOff { until: Some("2020-01-01T00:00:00Z".to_owned()), ..off };
-    other.set_watchdog(Some(expired), LIMIT).await.expect("a switch");
+    other.set_watchdog(Some(expired), &Switches::default(), LIMIT).await.expect("a switch");
     assert_eq!(token(&room).await, TokenOutcome::Held);
 }
 

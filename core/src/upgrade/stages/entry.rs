@@ -34,6 +34,9 @@ impl Own<'_> {
         if own_cluster.zip(cluster).is_some_and(|(own, named)| own != named) {
             return Some("it belongs to another cluster".to_owned());
         }
+        if next.phase() == Some(Done) && next.bridge().is_some() {
+            return Some("no JVM keeps an earlier release after the migration".to_owned());
+        }
         let needs_zookeeper = next.phase().map_or(self.has_zookeeper, |phase| phase < Done);
         let has_zookeeper = self.has_zookeeper && self.phase() != Some(Done);
         (needs_zookeeper && !has_zookeeper).then(|| "this node runs without ZooKeeper".to_owned())
@@ -124,6 +127,9 @@ mod tests {
         let mut other = release(Some(Copying));
         other.migration.iter_mut().for_each(|it| it.cluster = "other".to_owned());
         assert!(refusal(true, &release(Some(Enabled)), &other).is_some());
+        let mut bridged = release(Some(Done));
+        bridged.migration.iter_mut().for_each(|it| it.bridge = Some("9.9.9".to_owned()));
+        assert!(Own { has_zookeeper: false, chosen: None }.contradiction(&bridged).is_some());
         for kafka in ["../../tmp/x", "3.9.1\\", ""] {
             assert!(refusal(true, &release(None), &Release { kafka: kafka.to_owned(), ..release(None) }).is_some());
         }
