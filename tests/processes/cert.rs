@@ -325,7 +325,7 @@ fn client_keeps_its_password_prints_none_and_follows_the_ca() {
     assert_eq!(settings()["bootstrap.servers"], "One.example:9094");
 
     let first = password();
-    desk.run("cert new-authority", 0, "");
+    desk.run("cert new-authority", 0, "run kafka-node cert client USER");
     desk.run("cert client app", 0, "--topic TOPIC --group GROUP");
     assert_eq!(
         (password(), &settings()["ssl.ca.pem"]),

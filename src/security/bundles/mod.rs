@@ -421,6 +421,12 @@ impl Directory<'_> {
         self.nodes.iter().try_for_each(|node| self.replace(&self.bundle(node).join(TRUST_STORE), &of_nodes))?;
         self.replace(&self.path.join(TRUST_STORE), &issue::trust_store(trusted, PUBLIC_PASSWORD)?)?;
         self.replace(&self.path.join(CA), &pem_of(trusted))?;
+        if !is_missing(&self.path.join(CLIENTS)) {
+            self.changes.notes.push(format!(
+                "The files in {CLIENTS} contain the former CA. For each application, run kafka-node cert client USER, and \
+                 give it the new file; its password stays."
+            ));
+        }
         self.replace(&self.path.join(AUTHORITY).join(CA), &pem_of(trusted))
     }
 

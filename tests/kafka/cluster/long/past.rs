@@ -103,6 +103,18 @@ impl Past {
         let [allow] = &pastes::in_output(&said)[..] else { panic!("not one command: {said}") };
         pastes::run(bed, &allow.replace("TOPIC", "unused").replace("GROUP", "unused"));
         self.change_password(bed, app);
+        self.write_mistyped(bed);
+    }
+
+    /// The users' files contain the CA, so the operator writes them again after it has changed.
+    fn renew_files_of_users(&self, bed: &Bed) {
+        for user in USERS {
+            self.run(bed, 1, &format!("cert client {user}"), "keeps its password");
+        }
+        self.write_mistyped(bed);
+    }
+
+    fn write_mistyped(&self, bed: &Bed) {
         let login = fs::read_to_string(properties_of(bed, USERS[0])).expect("the user's properties");
         fs::write(properties_of(bed, "mistyped"), login.replace("password=\"", "password=\"x")).expect("written");
     }

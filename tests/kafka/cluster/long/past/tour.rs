@@ -291,6 +291,7 @@ impl Tour {
     /// The nodes trust both authorities already.
     fn replace_certificates(&self) {
         let bed = &self.bed;
+        self.past.renew_files_of_users(bed);
         later::renew(bed, 900);
         self.past.note(bed, "cert renew");
         self.cert("withdraw");
