@@ -78,6 +78,7 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
         .expect("a drop-in");
     let copy = bed.node_dir(1).join("kafka-node.toml");
     fs::copy(bed.config(), &copy).expect("a copy");
+    fs::copy(bed.config().with_file_name("cluster.key"), copy.with_file_name("cluster.key")).expect("a copy");
     let mut roll = Command::new(bed.command(1).get_program());
     roll.arg("--config").arg(copy).args(["--node", "kafkanode1", "roll", "restart"]);
     let mut roll = roll.stdout(Stdio::null()).spawn().expect("a rolling restart");

@@ -135,14 +135,14 @@ impl Tour {
         self.run(&format!("backup {}", self.bed.config().with_file_name("backup.tar").display()), "");
         for command in [
             "warm",
+            "key create --replace",
+            "key adopt --yes",
             "watchdog off --cluster --because test",
             "watchdog on --cluster",
             "actions report all --cluster --because test",
             "actions act all --cluster",
             "elect-leaders",
             "upgrade-work",
-            "key create --replace",
-            "key adopt --yes",
             "roll reload --yes",
         ] {
             self.run(command, "");
