@@ -375,6 +375,19 @@ tests:
               summary: "kafka-node has stopped the broker on a:9645, because its disk slowed the cluster; run kafka-node why on that node for its path"
               runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkabrokertakenout"
       - {alertname: KafkaBrokerTakenOut, eval_time: 2m}
+  - interval: 5m
+    input_series:
+      - {series: "kafka_node_upgrade_reversible{instance=\"a:9645\"}", values: "1x2020"}
+      - {series: "kafka_node_upgrade_reversible{instance=\"b:9645\"}", values: "1x2020"}
+    alert_rule_test:
+      - {alertname: KafkaUpgradeUnfinished, eval_time: 6d}
+      - alertname: KafkaUpgradeUnfinished
+        eval_time: 7d1m
+        exp_alerts:
+          - exp_labels: {"severity": "warning"}
+            exp_annotations:
+              summary: "an upgrade of Kafka has been unfinished for a week; run kafka-node upgrade status"
+              runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaupgradeunfinished"
   # All nodes report the brake, which is one alert.
   - interval: 1m
     input_series:

@@ -99,6 +99,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not released the maintenance lock for 30 minutes: no other node can reboot; run kafka-node why on that node for the reason"
           runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkanodelockheld"
+      - alert: KafkaUpgradeUnfinished
+        expr: max without (instance) (kafka_node_upgrade_reversible)
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: "an upgrade of Kafka has been unfinished for a week; run kafka-node upgrade status"
+          runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaupgradeunfinished"
       - alert: KafkaNodeDocumentDamaged
         expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason=~"document-damaged|order-unproven"}) > 60
         labels: {severity: warning}

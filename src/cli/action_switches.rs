@@ -44,7 +44,7 @@ pub(super) enum Verb {
     /// Undo actions report; says if something else still makes them report
     Act {
         /// Names from kafka-node actions, or "all"
-        #[arg(required = true, value_name = "ACTION", value_parser = named)]
+        #[arg(required = true, value_name = "ACTION", value_parser = named_to_act)]
         actions: Vec<Named>,
         /// Undo actions report --cluster
         #[arg(long)]
@@ -61,6 +61,13 @@ fn named(word: &str) -> Result<Named, String> {
         return Ok(Named(Automatic::ALL.into_iter().filter(|it| it.follows_default()).collect()));
     }
     Automatic::with_switch(word).map(|action| Named(vec![action]))
+}
+
+/// A stored switch of all actions may name the reboot gate too.
+fn named_to_act(word: &str) -> Result<Named, String> {
+    let Named(mut actions) = named(word)?;
+    actions.extend((word == ALL).then_some(Automatic::HoldStop));
+    Ok(Named(actions))
 }
 
 pub(super) fn switch(source: &SourceArgs, verb: &Verb) -> Exit {
@@ -161,6 +168,8 @@ fn others(config: &Config, names: &[String], is_cluster: bool) -> Exit {
     } else if let Ok(answer) = own_answer(config) {
         reasons.extend(answer.actions.into_iter().filter(|it| names.contains(&it.name)).filter_map(|it| it.because));
     }
+    // `act all` only lifts what `report all` has switched.
+    reasons.retain(|it| names.len() == 1 || it != crate::config::TAKE_OUT_UNNAMED);
     reasons.sort();
     reasons.dedup();
     if reasons.is_empty() {

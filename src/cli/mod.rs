@@ -343,7 +343,7 @@ Exit codes:
     ///
     /// This safety check covers the quorum, all partitions, the other nodes and the maintenance lock, and changes
     /// nothing. A topic or quorum that is too small to lose a node is only a note, unless [reboot] strict is set. If
-    /// something cannot be read, the answer is no; during stop --cluster it is always yes.
+    /// something cannot be read, the answer is no; from stop --cluster until a node has started again, it is yes.
     #[command(after_help = "\
 Exit codes:
   0   yes
@@ -406,8 +406,8 @@ Exit codes:
     /// Upgrade Kafka on all nodes, or return to the previous release
     ///
     /// Works on any node. Every node downloads the new release if it lacks it, and checks whether it can run it; then
-    /// the command prints all steps and asks for confirmation. The nodes restart one after the other, run for the soak
-    /// time, and then raise the inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display.
+    /// the command prints all steps and asks for confirmation. The nodes restart one after the other. After upgrade
+    /// resume, or the time in --soak, they raise the inter-broker protocol or, with KRaft, the features. Ctrl-C only ends the display.
     /// Without options, it shows the last upgrade.
     #[command(after_help = "\
 Exit codes:
@@ -460,14 +460,14 @@ Exit codes:
     /// Stop this node or all nodes, until the next start or boot
     ///
     /// Like systemctl stop kafka-node, but also for the user that runs kafka-node. Waits for the safety check only if
-    /// [stop] gate is "always". By default, at a terminal, it asks before an unsafe stop.
+    /// [stop] gate is "always". By default it refuses an unsafe stop, or asks at a terminal, unless it has --yes.
     #[command(after_help = "\
 Exit codes:
   0   stopped; with --cluster: the request was stored
   1   not permitted or failed
   2   no terminal to ask for confirmation, and no --yes
   69  kafka-node does not run here; with --cluster: the cluster does not respond
-  75  interrupted; the stop continues")]
+  75  not safe to stop now; or interrupted, and the stop continues")]
     Stop(stop::StopArgs),
     /// Do the request on stdin; only kafka-node itself runs this command
     #[command(hide = true)]

@@ -153,6 +153,10 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
             let absent = order.iter().filter(|(node, _)| !running.iter().any(|online| online.node == *node));
             obstacles
                 .extend(absent.map(|(node, _)| format!("kafka-node on {node} is down or unreachable: start it first")));
+            let withholding = running.iter().filter(|it| verb == RollVerb::Reboot && it.facts.withholds_reboot);
+            obstacles.extend(withholding.map(|it| {
+                format!("ordered-reboot only reports on {}: kafka-node actions --cluster shows the switch", it.node)
+            }));
             if args.pause_after_first {
                 let too_old = cannot_follow("--pause-after-first", running.iter().map(|it| it.node.as_str()), &running);
                 obstacles.extend(too_old.iter().map(ToString::to_string));
@@ -191,7 +195,8 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     let id = new_id();
     let order = order.into_iter().map(|(node, _)| node).collect();
     let roll = RollDoc::plan(&id, verb, &user_and_node(config), args.because.trim(), &now(), order);
-    if let Err(error) = store.begin_roll(RollDoc { examined, pause_after_first, ..roll }, REQUEST_TIMEOUT).await {
+    let roll = RollDoc { examined, pause_after_first, ..roll }.pausing_after_broker(|node| config.has_broker_on(node));
+    if let Err(error) = store.begin_roll(roll, REQUEST_TIMEOUT).await {
         // The reply may have been lost, although ZooKeeper has stored the plan.
         let failure = match store.read_roll(REQUEST_TIMEOUT).await {
             Ok(Some(roll)) if roll.id == id => None,

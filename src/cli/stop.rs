@@ -86,11 +86,11 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
     })
 }
 
-/// Asks an operator at a terminal before a stop that is not safe for the cluster. A script is never asked.
+/// Before a stop that is not safe for the cluster, asks an operator at a terminal. A script gets a refusal.
 fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
     let is_asked = !args.now && !args.yes && config.stop.gate == Gate::Shutdown && config.nodes.len() > 1;
     let is_ready = || ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.ready);
-    if !is_asked || !is_interactive() || !is_ready() {
+    if !is_asked || !is_ready() {
         return Ok(());
     }
     print("checking whether the cluster can do without this node; --yes skips this");
@@ -105,6 +105,9 @@ fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
         return Ok(());
     }
     print(&format!("{} is not safe to stop now\n  {}", config.this_node().name, lines.join("\n  ")));
+    if !is_interactive() {
+        return Err(fail(Exit::TryLater, "the node was not stopped\n  help: try again later; --yes stops it anyway"));
+    }
     confirm("Stop it anyway?", "the node was not stopped")
 }
 

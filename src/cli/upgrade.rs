@@ -40,6 +40,8 @@ use super::{Exit, SourceArgs, load_running};
 
 /// How long the command waits for the links after the end. A node learns of its task within 10 s.
 const LINK_LIMIT: Duration = Duration::from_secs(60);
+/// The soak time with `--through`.
+const USUAL_SOAK: Duration = Duration::from_secs(24 * 3600);
 /// Time between two reads of the feature levels, while the command watches.
 const LEVELS_PAUSE: Duration = Duration::from_secs(30);
 
@@ -58,19 +60,19 @@ pub(super) struct UpgradeArgs {
     /// First run setup --kafka with this version, URL or archive, as root and only on this node; ignored with --dry-run
     #[arg(long, value_name = "RELEASE", requires = "to")]
     kafka: Option<PathBuf>,
-    /// Time before the protocol or the features are raised; Kafka supports no way back after that
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = soak)]
-    soak: Duration,
+    /// Raise the protocol or the features after this time, without upgrade resume; there is no way back after that
+    #[arg(long, value_name = "TIME", value_parser = soak)]
+    soak: Option<Duration>,
     /// Wait for upgrade resume after the first node has restarted
     #[arg(long)]
     pause_after_first: bool,
-    /// Wait for upgrade resume before each step that cannot be undone, in place of the time in --soak
+    /// Wait for upgrade resume before each step that cannot be undone; the default without --soak and --through
     #[arg(long, requires = "to", conflicts_with_all = ["soak", "through"])]
     pause_before_finish: bool,
     /// Leave this feature of Kafka at its level, such as share.version; may be repeated
     #[arg(long, value_name = "NAME", requires = "to", value_delimiter = ',')]
     skip_feature: Vec<String>,
-    /// From ZooKeeper to Kafka 4: do not wait for upgrade resume before the first step that cannot be undone
+    /// From ZooKeeper to Kafka 4: never wait for upgrade resume; the soak time is then 24h, unless --soak is given
     #[arg(long, requires = "to")]
     through: bool,
     /// From ZooKeeper to Kafka 4: each broker leaves ZooKeeper and changes release in one restart. The Kafka project
@@ -83,6 +85,9 @@ pub(super) struct UpgradeArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
+    /// With --yes: continue an upgrade that an operator has aborted
+    #[arg(long, requires = "to")]
+    retry: bool,
     /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
     #[arg(long)]
     allow_irreversible: bool,
@@ -175,11 +180,12 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                 let request = Request {
                     examined: examined.fingerprint,
                     to: args.to.clone(),
-                    soak_seconds: args.soak.as_secs(),
+                    soak_seconds: args.soak.unwrap_or(USUAL_SOAK).as_secs(),
                     fast: args.fast,
                     through: args.through,
                     pause_after_first: args.pause_after_first,
-                    pause_before_finish: args.pause_before_finish,
+                    pause_before_finish: args.soak.is_none() && !args.through,
+                    is_unattended: args.yes && !args.retry,
                     skipped_features: args.skip_feature.iter().cloned().collect(),
                 };
                 let mut exit = Exit::Yes;

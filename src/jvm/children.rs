@@ -130,6 +130,15 @@ impl Children {
         self.start_task(plan, spec, run, Watches::new(role), |task, orders| tokio::spawn(task.start(orders)));
     }
 
+    /// The same for a broker that runs on after an `OutOfMemoryError`.
+    pub fn spawn_surviving(&mut self, plan: Arc<Plan>, run: RunId) {
+        let Some(spec) = plan.service(Role::Kafka).cloned() else { return };
+        self.hide_secrets_of(&plan);
+        self.start_task(plan, spec, run, Watches::new(Role::Kafka), |task, orders| {
+            tokio::spawn(RunTask { survives_full_heap: true, ..task }.start(orders))
+        });
+    }
+
     /// Starts the combined JVM of `plan` without its broker.
     pub fn spawn_voter(&mut self, plan: Arc<Plan>, run: RunId) {
         let Some(spec) = plan.service(Role::Kafka).cloned() else { return };
@@ -205,6 +214,7 @@ impl Children {
             plan,
             spec,
             only_votes: false,
+            survives_full_heap: false,
             pid: sender,
             events: self.events.clone(),
             journal: self.journal.clone(),

@@ -71,6 +71,8 @@ pub struct RunTask {
     pub spec: ServiceSpec,
     /// A combined JVM starts without its broker.
     pub only_votes: bool,
+    /// The JVM runs on after an `OutOfMemoryError`.
+    pub survives_full_heap: bool,
     /// The process id, while the process is running.
     pub pid: watch::Sender<Option<i32>>,
     pub events: mpsc::Sender<Event>,
@@ -167,7 +169,7 @@ impl RunTask {
     async fn spawn(&self) -> Result<(RunProcess, Baseline), SpawnFailure> {
         let (role, run, mut spec) = (self.role, self.run, self.spec.clone());
         let (mut plan, runs, journal) = (Arc::clone(&self.plan), Arc::clone(&self.writer.runs), self.journal.clone());
-        let only_votes = self.only_votes;
+        let (only_votes, survives_full_heap) = (self.only_votes, self.survives_full_heap);
         let mut controllers = Vec::new();
         if role == Role::Kafka {
             controllers = shutdown::ask_controllers(&plan.config).await;
@@ -214,6 +216,9 @@ impl RunTask {
             let _ = started::record(runs.state_dir(), role, run, former::properties(&spec));
             if only_votes {
                 voter_only::without_broker(&plan.config, &mut spec);
+            }
+            if survives_full_heap {
+                spec.survive_full_heap();
             }
             let process = super::spawn(&spec, tag)?;
             log_failed_write(runs.started(role, run, process.id));

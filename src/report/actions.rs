@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::Config;
+use crate::config::{Config, TAKE_OUT_UNNAMED};
 use crate::model::{ActionMode, Automatic, Budget, Intervention, Switch, Switches};
 
 use super::history::Entry;
@@ -93,9 +93,11 @@ impl ActionReport {
     }
 }
 
-/// One line for `status`; `None` if all actions act.
+/// One line for `status`; `None` if no action reports by an operator's choice.
 pub fn summary(actions: &[ActionReport]) -> Option<String> {
-    let names = Vec::from_iter(actions.iter().filter(|it| it.mode == ActionMode::Reports).map(|it| it.name.as_str()));
+    let is_chosen =
+        |it: &&ActionReport| it.mode == ActionMode::Reports && it.because.as_deref() != Some(TAKE_OUT_UNNAMED);
+    let names = Vec::from_iter(actions.iter().filter(is_chosen).map(|it| it.name.as_str()));
     match names.len() {
         0 => None,
         1..=3 => Some(format!("only reporting: {}; see kafka-node actions", names.join(", "))),

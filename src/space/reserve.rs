@@ -15,7 +15,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) use kafka_node_core::space::reserve::{Found, Room};
-use kafka_node_core::space::reserve::{SPARE_INODES, Step, bytes, step};
+use kafka_node_core::space::reserve::{SPARE_INODES, Step, released, step};
 use nix::fcntl::{FallocateFlags, OFlag, fallocate};
 
 use crate::checks::temporary;
@@ -64,7 +64,7 @@ fn maintain_as(setting: ReserveSize, directories: &[PathBuf], mut room: Room, ma
     match found {
         Found::Nothing => Reserve::Missing,
         Found::Kept(bytes) => Reserve::Kept(bytes),
-        Found::Released => Reserve::Released(bytes(setting, room.size)),
+        Found::Released => Reserve::Released(released(setting, room.size)),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::process;
 use crate::suite::optimised_simulation;
 use crate::task::{self, Task};
 
-const TEST: &str = "nodes::twins::the_families_that_lose_against_their_twin_are_the_known_ones";
+const TEST: &str = "nodes::twins::no_family_loses_against_its_twin";
 
 #[derive(Debug, clap::Args)]
 pub struct Options {

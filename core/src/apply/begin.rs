@@ -185,6 +185,11 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     return Err(refused(job, vec![RollInProgress.because(text)]));
                 }
                 self.check_no_upgrade().await?;
+                // Other files may replace a change at its planned pause, but not move that pause on to the next node.
+                let waiting = doc.change.as_ref().and_then(|last| last.flow.own_roll(roll.as_ref()));
+                if !retries && waiting.and_then(RollDoc::first_node_shown).is_some_and(|it| planned.passes_over(it)) {
+                    return Err(refused(job, vec![ApplyDoc::in_progress()]));
+                }
                 // Automation may be the first to run after an operator has corrected the files.
                 let inherits =
                     job.is_none() && doc.change.as_ref().is_some_and(|last| last.flow.has_pause_left(roll.as_ref()));

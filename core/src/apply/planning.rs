@@ -88,6 +88,16 @@ pub struct Planned {
 }
 
 impl Planned {
+    /// Whether it restarts JVMs, but none on `node`.
+    pub fn passes_over(&self, node: &str) -> bool {
+        let jvms = self.stages.iter().flat_map(|(stage, _)| match stage {
+            Stage::Restart { jvms, .. } => jvms.as_slice(),
+            _ => &[],
+        });
+        let nodes = Vec::from_iter(jvms.map(|(name, _)| name.as_str()));
+        !nodes.is_empty() && !nodes.contains(&node)
+    }
+
     /// Plans the pause after the first node. A restart that only changes ZooKeeper's members shows nothing of a broker's
     /// new settings, so it gets the pause only if there is no other one.
     pub fn add_pause(&mut self) {

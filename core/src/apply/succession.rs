@@ -59,6 +59,12 @@ pub fn succession(
         RollState::Running | RollState::Paused { .. } if is_same => Succession::Joins,
         // Clients may need weeks to move. The new change ends with the same stages.
         RollState::Paused { .. } if job.is_none() && last.awaits_clients() => Succession::Plans,
+        // The operator has corrected what the first node has shown. The new change keeps the pause.
+        RollState::Paused { .. }
+            if job.is_none() && last.flow.own_roll(roll).is_some_and(|it| it.awaited().is_some()) =>
+        {
+            Succession::Plans
+        }
         // With these files it would stop at its next node, and the present node may need them to return.
         RollState::Running if job.is_none() && restarts && last.flow.roll_in_progress(roll).is_some() => {
             Succession::Plans

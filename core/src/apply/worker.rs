@@ -261,6 +261,9 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         let roll = RollDoc::plan(&flow.roll_id(), RollVerb::Restart, &flow.by, &because, &at, self.order.clone());
         let pause_after_first = flow.pause_of_roll(WorkCommand::Apply);
         let roll = RollDoc { is_of_apply: Some(true), pause_after_first, ..roll.with_services(&jvms) };
+        let roll = roll.pausing_after_broker(|node| {
+            jvms.iter().any(|(name, roles)| name.as_str() == node && roles.contains(&Role::Kafka))
+        });
         self.documents.edit_roll(|last| roll.begin_after(last)).await.map_err(|error| error.to_string())
     }
 

@@ -9,6 +9,8 @@ use crate::model::{ActionMode, Automatic};
 use super::valid::{Config, Gate, ReserveSize, WriteBack};
 
 const DEFAULT: &str = "default";
+/// Why `take-out` only reports by default: a second fault during a take-out costs more than plain Kafka's slow writes.
+pub const TAKE_OUT_UNNAMED: &str = "[actions] lacks take-out = \"act\"";
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct ActionsConfig(BTreeMap<Key, Value>);
@@ -59,6 +61,7 @@ impl Config {
         }
         let (name, Value(mode)) = match self.actions.0.get(&Key::Action(action)) {
             Some(own) => (action.describe().name, own),
+            None if action == Automatic::TakeOut => return Some(TAKE_OUT_UNNAMED.to_owned()),
             None if action.follows_default() => (DEFAULT, self.actions.0.get(&Key::Default)?),
             None => return None,
         };
@@ -81,13 +84,16 @@ mod tests {
 
     #[test]
     fn an_action_follows_its_older_key_then_its_own_line_and_then_the_default() {
-        assert_eq!(reporting(""), Ok(vec![]));
+        assert_eq!(reporting(""), Ok(vec!["take-out"]));
+        assert_eq!(reporting("actions.default = 'act'"), Ok(vec!["take-out"]));
+        assert_eq!(reporting("actions.take-out = 'act'"), Ok(vec![]));
         assert_eq!(reporting("actions.take-out = 'report'"), Ok(vec!["take-out"]));
-        assert_eq!(reporting("actions.brake = 'act'\ndisks.brake = false"), Ok(vec!["brake"]));
+        assert_eq!(reporting("actions.brake = 'act'\ndisks.brake = false"), Ok(vec!["take-out", "brake"]));
+        assert!(reporting("actions.hold-stop = 'report'").unwrap().contains(&"hold-stop"));
         let all_but_one = reporting("actions = { default = 'report', restart-hung = 'act' }").unwrap();
         assert_eq!(all_but_one.len(), Automatic::ALL.into_iter().filter(|it| it.follows_default()).count() - 1);
         assert!(
-            ["restart-hung", "hold-start", "maintain-topics", "restore-min-insync"]
+            ["restart-hung", "hold-start", "hold-stop", "maintain-topics", "restore-min-insync"]
                 .iter()
                 .all(|it| !all_but_one.contains(it))
         );

@@ -616,6 +616,10 @@ impl Config {
         self.nodes.iter().filter(move |node| node.roles.has(role))
     }
 
+    pub fn has_broker_on(&self, node: &str) -> bool {
+        self.nodes_with(Role::Kafka).any(|it| it.name.as_str() == node)
+    }
+
     /// Every path that may contain `{node}`.
     pub fn own_paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let (zookeeper, kafka, paths) = (&mut self.zookeeper, &mut self.kafka, &mut self.paths);

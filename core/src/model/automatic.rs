@@ -132,10 +132,11 @@ impl Automatic {
         !matches!(self.describe().switch, Switch::None(_))
     }
 
-    /// Whether `[actions] default` and `actions report all` include it. The two others keep the cluster safe: one protects
-    /// kafka-node's own topic, and one undoes a step of `kafka-node recover`.
+    /// Whether `[actions] default` and `actions report all` include it. The others keep the cluster safe: they hold back
+    /// a reboot, protect kafka-node's own topic, and undo a step of `kafka-node recover`.
     pub fn follows_default(self) -> bool {
-        self.can_only_report() && !matches!(self, Automatic::MaintainTopics | Automatic::RestoreMinInsync)
+        let protects = matches!(self, Automatic::HoldStop | Automatic::MaintainTopics | Automatic::RestoreMinInsync);
+        self.can_only_report() && !protects
     }
 
     pub fn follows_watchdog(self) -> bool {
@@ -254,7 +255,7 @@ impl Automatic {
                 name: "take-out",
                 trigger: "only this node's broker keeps waiting for a slow disk",
                 effect: "stops the broker until the disk is fast again; with ZooKeeper it first resigns as the controller",
-                worst_case: "its partitions lack a replica while the disk is slow, and a second fault stops their writes until it has caught up",
+                worst_case: "its partitions lack a replica while the disk is slow, and a second fault stops their writes until it has caught up. So it acts only if [actions] names it",
                 budget: Budget::Watchdog,
                 switch: Switch::Watchdog,
             },
@@ -301,8 +302,8 @@ impl Automatic {
             Automatic::Reserve => Description {
                 name: "reserve",
                 trigger: "a data disk has ample room",
-                effect: "allocates a file that kafka-node disks rescue can release; cuts it down before the disk is full",
-                worst_case: "the disk is full earlier, by what is left of that file; by all of it while the brake is off",
+                effect: "allocates a file that kafka-node disks rescue can release; cuts it down when the disk is nearly full",
+                worst_case: "the disk is full earlier by what is left of that file, at most 128 MB; a sudden fill can cost the broker one restart",
                 budget: Budget::Own("one file on each disk"),
                 switch: Switch::Key("[disks] reserve"),
             },
@@ -380,7 +381,7 @@ impl Automatic {
             },
             Automatic::FinishUpgrade => Description {
                 name: "finish-upgrade",
-                trigger: "all nodes have run the new release for the time that the upgrade waits",
+                trigger: "all nodes have run the new release for the time in upgrade --soak, and the cluster is healthy",
                 effect: "raises the protocol or metadata version",
                 worst_case: "the cluster can no longer return to the old release",
                 budget: Budget::Own("once for each upgrade"),

@@ -101,6 +101,9 @@ pub struct NodeFacts {
     /// A stop or reboot waits for the safety check. A broker that is taken out must catch up meanwhile.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub waits_to_stop: bool,
+    /// The number of the order to stop all nodes after which this supervisor has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_after_stop: Option<i64>,
     /// The log directory for whose slow disk the broker is taken out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub taken_out: Option<String>,
@@ -124,6 +127,9 @@ pub struct NodeFacts {
     /// The action `finish-upgrade` only reports on this node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withholds_finish: bool,
+    /// The same for `ordered-reboot`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub withholds_reboot: bool,
     /// A fingerprint of each key with which it proves orders. `None` if its release knows no proofs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<String>>,

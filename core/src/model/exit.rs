@@ -47,6 +47,8 @@ const SIGKILL: i32 = 9;
 const SIGTERM: i32 = 15;
 /// 128 + SIGTERM: the exit code of a JVM after its shutdown hooks ran.
 const JVM_TERMINATED: i32 = 143;
+/// The exit code of `-XX:+ExitOnOutOfMemoryError`.
+const FULL_HEAP: i32 = 3;
 /// Exit codes of a JVM after SIGHUP, SIGINT and SIGTERM: 128 + the signal. The JVM uses these codes for nothing else.
 const CODES_OF_SIGNALS: [i32; 3] = [129, 130, JVM_TERMINATED];
 /// SIGHUP, SIGINT, SIGKILL and SIGTERM. A JVM never sends these signals to itself, whatever it logged before.
@@ -97,7 +99,9 @@ impl ExitCause {
         }
         // A SIGTERM has cut nothing short if the broker has closed its logs.
         let is_harmless = |signature: &Signature| evidence.marked_clean && signature.code == Signature::SIGTERM;
-        match (evidence.signature, status) {
+        // What passes with time has not filled the heap.
+        let is_full_heap = role == Role::Kafka && status == ExitStatus::Code(FULL_HEAP);
+        match (evidence.signature.filter(|it| !is_full_heap || it.cure != Cure::Time), status) {
             (Some(signature), status) if !ended_from_outside(status) && !is_harmless(signature) => {
                 ExitCause::Known { status, signature, class: evidence.class.clone() }
             }
@@ -119,6 +123,14 @@ impl ExitCause {
             ExitStatus::Unseen => role != Role::Kafka || is_proven,
         };
         if clean { ExitCause::Stopped } else { ExitCause::StoppedUncleanly(status) }
+    }
+
+    /// Whether a broker has exited because of `-XX:+ExitOnOutOfMemoryError`.
+    pub fn is_full_heap(&self) -> bool {
+        matches!(
+            self,
+            ExitCause::Code(Role::Kafka, FULL_HEAP) | ExitCause::Known { status: ExitStatus::Code(FULL_HEAP), .. }
+        )
     }
 
     /// Whether a restart alone can help. If not, the service is retried only at the longest interval.
@@ -235,6 +247,7 @@ fn meaning_and_remedy(role: Role, code: i32) -> (&'static str, &'static str) {
     match (role, code) {
         (_, JVM_TERMINATED) => ("a SIGTERM that kafka-node did not send", "find out who sent the signal"),
         (Role::Kafka | Role::Controller, 1) => ("the start failed, or a fatal error occurred", READ_LOG),
+        (Role::Kafka, FULL_HEAP) => ("the Java heap or metaspace is full", "raise [kafka] heap"),
         (Role::ZooKeeper, 1) => ("unexpected error", READ_LOG),
         (Role::ZooKeeper, 2) => (
             "invalid configuration",

@@ -374,7 +374,7 @@ fn way_out(remedy: &Remedy, why: &Restraint) -> &'static str {
         (_, Restraint::Doubt(Doubt::Needed(Need::Roll))) => {
             "; to let it stop the broker after the current node, run kafka-node roll pause"
         }
-        (Remedy::TakeOut { .. }, Restraint::Budget { .. }) => {
+        (Remedy::TakeOut { .. }, Restraint::Budget { .. } | Restraint::Reports(_)) => {
             "; to stop this node yourself, run kafka-node can-reboot && kafka-node stop"
         }
         (_, Restraint::Harm(_)) => "; correct the configuration, and run systemctl reload kafka-node",

@@ -81,7 +81,7 @@ pub enum Reserve {
     #[default]
     Missing,
     Kept(u64),
-    /// An operator has released it. It returns with this size when there is room.
+    /// An operator has released it. It returns when twice as much is free.
     Released(u64),
 }
 

@@ -12,6 +12,8 @@ const SAME_INCIDENT: Duration = Duration::from_secs(600);
 pub(super) struct BrakeRecord {
     /// The lowest quota since this node's disks asked for one.
     lowest: Option<u64>,
+    /// This supervisor has seen the cluster without a quota, so it knows the whole story of the next one.
+    has_seen_none: bool,
     /// When the brake would last have been needed.
     last_unused: Option<Moment>,
 }
@@ -22,10 +24,16 @@ impl BrakeRecord {
         let with_code = |codes: &[&str]| findings.shortages.iter().find(|it| codes.contains(&it.code.as_str()));
         let incident = with_code(&[Shortage::DISK_FILLS, Shortage::DISK_FULL]);
         let incident = incident.map_or("a disk is about to be full", |it| &it.text);
+        let is_inherited = !self.has_seen_none;
+        self.has_seen_none |= findings.has_read_quotas && findings.brake.quota.is_none();
         match (self.lowest, findings.brake.quota) {
             (None, Some(quota)) if findings.brake.demand.is_some() => {
                 self.lowest = Some(quota);
-                let text = format!("kafka-node has set a quota of {} for all producers: {incident}", per_second(quota));
+                let quota = per_second(quota);
+                let text = match is_inherited {
+                    true => format!("kafka-node continues a quota of {quota} for all producers"),
+                    false => format!("kafka-node has set a quota of {quota} for all producers: {incident}"),
+                };
                 Some(Notice::Acted { action, text })
             }
             (Some(lowest), Some(quota)) => {
@@ -35,7 +43,9 @@ impl BrakeRecord {
             // The quota is unknown while the broker is down.
             (Some(lowest), None) if findings.has_read_quotas => {
                 self.lowest = None;
-                let text = format!("the quota for all producers has ended; the lowest one was {}", per_second(lowest));
+                let since = if is_inherited { " since kafka-node started" } else { "" };
+                let text =
+                    format!("the quota for all producers has ended; the lowest one{since} was {}", per_second(lowest));
                 Some(Notice::Acted { action, text })
             }
             (_, None) if mode == ActionMode::Reports && with_code(&[Shortage::BRAKE_UNUSED]).is_some() => {

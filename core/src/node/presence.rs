@@ -23,6 +23,7 @@ impl Node {
         let mut facts = NodeFacts {
             shortages: self.shortages(now.moment),
             waits_to_stop: self.supervisor.waits_to_stop(),
+            started_after_stop: self.supervisor.started_after_stop(),
             taken_out: self.supervisor.taken_out_for().map(str::to_owned),
             held: self
                 .supervisor
@@ -34,6 +35,7 @@ impl Node {
             knows_actions: true,
             can_wait: true,
             withholds_finish: !self.supervisor.acts(Automatic::FinishUpgrade),
+            withholds_reboot: !self.supervisor.acts(Automatic::OrderedReboot),
             ..NodeFacts::default()
         };
         self.space.add_to(now.moment, &mut facts);

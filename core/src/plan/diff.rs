@@ -9,7 +9,7 @@ use crate::model::Role;
 use crate::model::settings::Settings;
 
 use super::dynamic::{UpdateMode, update_mode};
-use super::java_flags::LATE_JIT;
+use super::java_flags::{EXITS_ON_FULL_HEAP, LATE_JIT, SURVIVES_FULL_HEAP};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
 use super::{OFFLINE, ServiceSpec, log_times, shutdown};
@@ -128,6 +128,7 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         ["-XX:SharedArchiveFile=", "-XX:DumpLoadedClassList="].iter().any(|prefix| arg.starts_with(prefix))
     };
     let mut present: Vec<&str> = started.argv.iter().map(String::as_str).filter(|arg| !is_class_sharing(arg)).collect();
+    present.iter_mut().filter(|arg| **arg == SURVIVES_FULL_HEAP).for_each(|arg| *arg = EXITS_ON_FULL_HEAP);
     // It may also add a temporary directory, which comes before all options of the plan.
     let is_own_tmpdir =
         |arg: &str| arg.strip_prefix(TMPDIR_OPTION).is_some_and(|it| Path::new(it).ends_with(OWN_TMPDIR));

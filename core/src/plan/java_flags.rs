@@ -27,6 +27,9 @@ pub(super) struct JvmInputs<'a> {
     pub operator: &'a [JvmOption],
 }
 
+pub(super) const EXITS_ON_FULL_HEAP: &str = "-XX:+ExitOnOutOfMemoryError";
+/// Takes the place of that option in one run. The JVM ignores it.
+pub(super) const SURVIVES_FULL_HEAP: &str = "-Dkafka-node.survives-full-heap=true";
 pub(super) const LATE_JIT: &str = "-XX:CompileThresholdScaling=3";
 
 /// Size and number of the GC log files: enough for a few days, and never more than 110 MB. `kafka-run-class.sh` of 2.6
@@ -137,8 +140,8 @@ fn names_other_collector(option: &str) -> bool {
 fn crash_options(inputs: &JvmInputs) -> Vec<Reasoned> {
     let mut options = Vec::new();
     if exits_on_out_of_memory(inputs.java) {
-        let why = "the JVM exits if its heap or metaspace is full, and kafka-node restarts it; otherwise the JVM would stay up but serve no requests";
-        options.push(reasoned("-XX:+ExitOnOutOfMemoryError", why));
+        let why = "the JVM exits if its heap or metaspace is full, and kafka-node restarts it; otherwise the JVM could stay up without some of its threads";
+        options.push(reasoned(EXITS_ON_FULL_HEAP, why));
     }
     let dump = inputs.directory.join("heap.hprof");
     let errors = inputs.directory.join("hs_err_pid%p.log");

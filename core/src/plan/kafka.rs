@@ -97,7 +97,7 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
         file.set_default(inter_broker::KEY, protocol, why);
     }
     if node.is_combined() {
-        controller::session_timeout(&mut file, memory::broker_heap(config, memory));
+        controller::session_timeout(&mut file, config, memory::broker_heap(config, memory));
     }
     oauth::check_signatures(&mut file, config, facts);
     for property in &node.properties {
@@ -139,7 +139,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
                broker.session.timeout.ms, or it is fenced";
     // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
     let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if an fsync on a controller takes longer than this";
-    file.set_default("broker.heartbeat.interval.ms", "500", format!("{why}; {limit}"));
+    file.set_default(controller::HEARTBEAT, controller::HEARTBEAT_MS.to_string(), format!("{why}; {limit}"));
     // A voter notices a failed leader by its fetch timeout, and its votes need time for an fsync.
     if !config.this_node().is_combined() {
         file.set_default("controller.quorum.request.timeout.ms", "1000", why);

@@ -8,6 +8,7 @@ use crate::config::{Config, ConfigWarning, masked};
 use crate::model::{Release, Role, Roles};
 
 use super::inter_broker::ClusterProtocol;
+use super::java_flags::{EXITS_ON_FULL_HEAP, SURVIVES_FULL_HEAP};
 
 /// Everything that is decided before the first process starts. It can be printed, and tests compare it as text.
 #[derive(Clone, Debug, PartialEq)]
@@ -118,6 +119,13 @@ impl ServiceSpec {
     /// The role after which the JVM is named.
     pub fn role(&self) -> Role {
         self.roles.name()
+    }
+
+    /// Lets the JVM run on after an `OutOfMemoryError`. The same option of the operator comes later, and stays.
+    pub fn survive_full_heap(&mut self) {
+        if let Some(arg) = self.args.iter_mut().find(|arg| arg.text == EXITS_ON_FULL_HEAP) {
+            SURVIVES_FULL_HEAP.clone_into(&mut arg.text);
+        }
     }
 
     /// Length of the command line in bytes as in `/proc/PID/cmdline`: program and arguments, each with a NUL at its

@@ -3,7 +3,7 @@
 //! 1. A demand begins in the last minute of a disk that the clients need.
 //! 2. The quota falls while the producers write more to that disk than it bears.
 //! 3. It rises while they write less than half of that, or the disk has not grown.
-//! 4. The demand ends when the quota holds none of that disk's producers.
+//! 4. The demand ends when the quota holds none of that disk's producers, or the disk has ample room.
 //!
 //! Kafka accepts a request, and then tells its client to pause for the last 11 s of traffic divided by the quota. A Java
 //! client keeps that pause even if the quota is removed. So the quota falls by halves, which bounds each pause, and
@@ -120,7 +120,7 @@ impl Demand {
             self.last_needed = now;
         }
         let calm = if disk.room() > self.keep { pause_under(quota) } else { 2 * pause_under(quota) };
-        if now.since(self.last_held) >= calm || now.since(self.last_needed) >= SPARE_FOR {
+        if now.since(self.last_held) >= calm || now.since(self.last_needed) >= SPARE_FOR || disk.has_ample_room() {
             return None;
         }
         let rate = match self.lower(now, disk, quota, now.since(quota_since)) {

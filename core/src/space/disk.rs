@@ -15,6 +15,8 @@ const APPROACH: f64 = 40.0;
 const LAST_ROOM: RangeInclusive<u64> = 128 * MIB..=256 * MIB;
 /// But never more than the producers write in this many seconds: Kafka checks its retention twice meanwhile.
 const LAST_CALL: f64 = 900.0;
+/// However large a reserve is, it stays while this much is free.
+const HIGHEST_LEVEL: u64 = 2 * GIB;
 /// Under the brake that room should last this many seconds, so that an operator has time.
 pub(super) const HOLD: f64 = 6.0 * 3600.0;
 /// A disk counts as tight at a rate this many times lower than the dangerous one. Replicas do not fill exactly alike.
@@ -83,6 +85,11 @@ pub(super) fn nearly_full_below(size: u64) -> u64 {
     (size / 20).min(100 * GIB).max(size / 50)
 }
 
+/// The most that the brake keeps free on a disk of this `size`.
+pub(super) fn last_room(size: u64) -> u64 {
+    (size / 400).clamp(*LAST_ROOM.start(), *LAST_ROOM.end()).min(size / 20)
+}
+
 impl Disk {
     pub(super) fn new() -> Disk {
         Disk {
@@ -141,7 +148,7 @@ impl Disk {
     }
 
     fn last_room(&self) -> f64 {
-        (self.sample.size / 400).clamp(*LAST_ROOM.start(), *LAST_ROOM.end()).min(self.sample.size / 20) as f64
+        last_room(self.sample.size) as f64
     }
 
     pub(super) fn is_in_last_room(&self) -> bool {
@@ -189,6 +196,11 @@ impl Disk {
         self.is_urgent() || self.is_in_last_room() || self.awaits_room() || self.has_few_inodes() || is_held
     }
 
+    /// Whether nothing speaks for a brake, even to a supervisor that has just started.
+    pub(super) fn has_ample_room(&self) -> bool {
+        self.sample.room() > self.sample.size / 2 && !self.is_tight()
+    }
+
     /// Whether the brake may be what keeps it from filling. A supervisor that has restarted cannot know.
     pub(super) fn may_be_held(&self) -> bool {
         self.is_tight() || self.room() < self.sample.size as f64 * 0.15
@@ -201,9 +213,10 @@ impl Disk {
         (self.sample.kept_reserve() > rest / 8 * 9).then_some(rest)
     }
 
-    /// Whether it is about to be full, by more than one large file.
-    pub(super) fn keeps_filling(&self) -> bool {
-        self.steep_falls >= 2
+    /// Whether the reserve must give way. It does so by the level, because a burst can be over between two samples, and
+    /// earlier if the disk is about to be full by more than one large file.
+    pub(super) fn needs_its_reserve(&self) -> bool {
+        self.sample.room() < self.sample.kept_reserve().min(HIGHEST_LEVEL) || self.steep_falls >= 2
     }
 
     /// The rates and forecasts continue as if that room had always been free.

@@ -24,7 +24,7 @@ pub fn is_full(room: Room) -> bool {
 
 /// Whether waiting producers would fill the disk as soon as its broker serves.
 pub fn needs_brake(setting: ReserveSize, found: Found, room: Room) -> bool {
-    found == Found::Released && room.free / 2 < reserve::bytes(setting, room.size)
+    found == Found::Released && room.free / 2 < reserve::released(setting, room.size)
 }
 
 /// What the other brokers do before the start of a rescued one.
@@ -102,8 +102,8 @@ mod tests {
         let room = |free| Room { size: 600 * MIB, free: free * MIB, free_inodes: Some(1000) };
         assert!(is_full(room(47)) && !is_full(room(48)));
         assert!(is_full(Room { free_inodes: Some(2), ..room(500) }));
-        assert!(needs_brake(ReserveSize::Auto, Found::Released, room(47 + 48)));
-        assert!(!needs_brake(ReserveSize::Auto, Found::Released, room(96)));
+        assert!(needs_brake(ReserveSize::Auto, Found::Released, room(59)));
+        assert!(!needs_brake(ReserveSize::Auto, Found::Released, room(60)));
         assert!(!needs_brake(ReserveSize::Auto, Found::Kept(48 * MIB), room(0)));
     }
 

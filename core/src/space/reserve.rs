@@ -3,7 +3,7 @@
 use crate::config::ReserveSize;
 use crate::model::{GIB, MIB};
 
-use super::disk::nearly_full_below;
+use super::disk::{last_room, nearly_full_below};
 
 /// The empty files that belong to a reserve. A start creates pipes, checkpoints and snapshots.
 pub const SPARE_INODES: u64 = 64;
@@ -43,19 +43,28 @@ pub fn bytes(setting: ReserveSize, size: u64) -> u64 {
     }
 }
 
+/// What a rescue counts as released. The reserve of a full disk has shrunk to less. The rescue is over when twice as
+/// much is free.
+pub fn released(setting: ReserveSize, size: u64) -> u64 {
+    bytes(setting, size).min(last_room(size))
+}
+
 pub fn step(setting: ReserveSize, found: Found, room: Room, may_create: bool) -> Step {
     let wanted = bytes(setting, room.size);
     let left = room.free.saturating_sub(wanted);
     let has_inodes = room.free_inodes.is_none_or(|free| free >= 4 * SPARE_INODES);
+    let released = released(setting, room.size);
     // With as much room the throttle of a rescue ends, and the broker may need a second rescue.
+    let is_rescued = may_create && has_inodes && room.free / 2 >= released;
     let fits = may_create && has_inodes && wanted > 0 && left >= wanted;
     // A new reserve must not be what makes a disk nearly full.
     let is_ample = fits && left / 2 >= wanted && left >= wanted.saturating_mul(10).clamp(room.size / 16, room.size / 5);
     let is_off = setting == ReserveSize::Off;
     match found {
         Found::Kept(_) if is_off => Step::Remove,
-        Found::Released if is_off && fits => Step::Remove,
+        Found::Released if is_off && is_rescued => Step::Remove,
         Found::Released if fits => Step::Make(wanted),
+        Found::Released if is_rescued => Step::Make(released / 2),
         Found::Nothing if is_ample && !is_off => Step::Make(wanted),
         // One that was cut down returns as soon as no warning would tell of that.
         Found::Kept(bytes)
@@ -98,7 +107,8 @@ mod tests {
         assert_eq!(step(Auto, Found::Nothing, room(170), true), Step::Make(WHOLE));
         assert_eq!(step(Auto, Found::Nothing, room(150), true), Step::Leave);
         assert_eq!(step(Auto, Found::Released, room(96), true), Step::Make(WHOLE));
-        assert_eq!(step(Auto, Found::Released, room(95), true), Step::Leave);
+        assert_eq!(step(Auto, Found::Released, room(60), true), Step::Make(15 * MIB));
+        assert_eq!(step(Auto, Found::Released, room(59), true), Step::Leave);
         assert_eq!(step(Auto, Found::Released, room(500), false), Step::Leave);
         assert_eq!(step(Auto, Found::Released, Room { free_inodes: Some(70), ..room(500) }, true), Step::Leave);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Shortage, Span, per_second, size};
+use crate::model::{Reserve, Shortage, Span, per_second, size};
 
 use super::disk::Disk;
 use super::growth::Cause;
@@ -42,8 +42,9 @@ pub(super) fn of_disk(disk: &Disk, needed_by: Option<&str>, has_demand: bool, is
                       segment.bytes or segment.ms";
         all.push(Shortage::new(Shortage::DISK_INODES, text, remedy));
     }
-    if disk.is_released() {
-        let text = format!("{name} has no reserve, and a broker on it catches up only slowly, until there is room");
+    if let Reserve::Released(bytes) = disk.sample.reserve {
+        let needed = size(bytes.saturating_mul(2));
+        let text = format!("{name} has no reserve, and a broker on it catches up only slowly, until {needed} are free");
         all.push(Shortage::new(Shortage::RESERVE_RELEASED, text, MAKE_ROOM));
     }
     all

@@ -170,7 +170,11 @@ impl Watch {
         self.circumstances = circumstances;
         let samples = site.sample();
         self.add(site.now(), samples);
-        self.disks.iter_mut().for_each(|watched| watched.shrink_reserve(site));
+        for watched in &mut self.disks {
+            if watched.shrink_reserve(site) {
+                self.rooms_made = self.rooms_made.wrapping_add(1);
+            }
+        }
         // The other nodes need to know of a tight disk before they decide.
         site.publish(self.findings(site.now()));
         self.end_throttle(site);
@@ -216,7 +220,7 @@ impl Watch {
             if (lacked_bytes && disk.bytes.is_rising()) || (lacked_inodes && disk.inodes.is_rising()) {
                 self.rooms_made = self.rooms_made.wrapping_add(1);
             }
-            if self.circumstances.may_brake && !watched.is_reserve_stuck && disk.keeps_filling() {
+            if !watched.is_reserve_stuck && disk.needs_its_reserve() {
                 watched.smaller_reserve = watched.smaller_reserve.or(disk.smaller_reserve());
             }
             if disk.is_released() {
@@ -248,7 +252,7 @@ impl Watch {
         demand.is_some() || disk.is_tight() || is_named || self.inherits()
     }
 
-    /// A brake that was on before may be for any disk, so each begins with a demand.
+    /// A brake that was on before may be for any disk, so each one without ample room begins with a demand.
     fn inherits(&self) -> bool {
         self.is_new && self.quotas.brake.rate().is_some()
     }
@@ -322,7 +326,7 @@ impl Watch {
             let need = look.need(&self.place, &disk.sample, &replicas);
             let is_known = demand.is_some() || look.peers.is_some();
             *needed_by = if is_known { outlook.victim(&disk.sample, &replicas) } else { None };
-            let is_inherited = self.is_new && !replicas.is_empty();
+            let is_inherited = self.is_new && !replicas.is_empty() && !disk.has_ample_room();
             watched.demand = match (*demand, quota) {
                 (Some(demand), Some(quota)) => {
                     let fits = self.traffic.growth_within(HOLD, &replicas) < disk.room();
@@ -334,7 +338,7 @@ impl Watch {
                 // A demand that is not in force must not run ahead of the quota, so it begins again.
                 (None, Some(_)) | (Some(_) | None, None) => {
                     let need = if saves_most || outlook.loses_quorum(&disk.sample) { need } else { Need::Spare };
-                    let demand = watched.begin(now, need, &self.traffic, &replicas, self.circumstances.may_brake);
+                    let demand = watched.begin(now, need, &self.traffic, &replicas);
                     // This node's first value must not skip halvings.
                     demand.map(|it| it.at_least(quota.unwrap_or(Rate::LOWEST)))
                 }

@@ -41,7 +41,6 @@ impl Watched {
         need: Need,
         traffic: &Traffic,
         replicas: &[&Replica],
-        may_act: bool,
     ) -> Option<Demand> {
         let disk = &self.disk;
         let inflow = disk.inflow();
@@ -50,7 +49,7 @@ impl Watched {
         if disk.room() >= last_chance || inflow < disk.bytes.lasting_rate() / 4.0 {
             return None;
         }
-        let reserve = if may_act && !self.is_reserve_stuck { disk.sample.kept_reserve() as f64 } else { 0.0 };
+        let reserve = if self.is_reserve_stuck { 0.0 } else { disk.sample.kept_reserve() as f64 };
         self.smaller_reserve = if reserve > 0.0 { disk.smaller_reserve() } else { None };
         let keep = disk.keep(inflow);
         // What stays of the reserve is a part of the room that the brake keeps.
@@ -70,11 +69,13 @@ impl Watched {
         Demand::begin(now, disk, need, keep - kept_as_reserve)
     }
 
-    pub(super) fn shrink_reserve(&mut self, site: &mut impl Site) {
-        let Some(bytes) = self.smaller_reserve.take() else { return };
+    /// Returns whether that has made room.
+    pub(super) fn shrink_reserve(&mut self, site: &mut impl Site) -> bool {
+        let Some(bytes) = self.smaller_reserve.take() else { return false };
         match site.shrink_reserve(&self.disk.sample.paths, bytes) {
             Ok(()) => self.disk.note_smaller_reserve(bytes),
             Err(_) => self.is_reserve_stuck = true,
         }
+        !self.is_reserve_stuck
     }
 }

@@ -104,6 +104,12 @@ impl Supervisor {
         Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, ..Presence::default() }
     }
 
+    /// The number of the order to stop all nodes that is older than this supervisor, while that order is stored.
+    pub fn started_after_stop(&self) -> Option<i64> {
+        let stored = self.cluster.shared.as_ref()?.cluster_stop.as_ref()?.number;
+        self.cluster.first_order?.filter(|first| *first == stored)
+    }
+
     /// Reads the shared documents now, because this node has changed them.
     pub fn read_documents(&mut self, now: Moment) {
         self.cluster.exchange.bring_forward(now);
@@ -202,6 +208,10 @@ impl Supervisor {
     /// Follows an order to stop all nodes, or withdraws one that was carried out.
     fn follow_order(&mut self, now: Moment, shared: &SharedState) {
         let order = shared.cluster_stop.as_ref().map(|order| order.number);
+        if self.cluster.first_order.is_none() && order.is_some() {
+            // The order waives the safety check until the presence says that this node has started since.
+            self.cluster.exchange.bring_forward(now);
+        }
         let initial_order = *self.cluster.first_order.get_or_insert(order);
         // ZooKeeper needs no second read: it is read twice as often, and its quorum takes longer to stop.
         let reads_twice = self.out.policy.quorum == Role::Controller;

@@ -192,6 +192,12 @@ impl Service {
 }
 
 impl Supervisor {
+    /// Whether the broker's next run survives a full heap, because restarts have not helped. Plain Kafka then gives up
+    /// the partition that does not fit, and serves the others.
+    pub fn survives_full_heap(&self) -> bool {
+        self.jvms.broker().full_heaps >= 2
+    }
+
     /// Handles [`super::Event::Former`].
     pub(super) fn handle_former(&mut self, role: Role, failure: Option<String>, is_on_trial: bool, lasts: bool) {
         self.jvms[role].is_on_trial = is_on_trial;

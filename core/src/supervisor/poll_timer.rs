@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::model::{ExitCause, Moment, Rng};
+use crate::model::{Moment, Rng};
 
 use super::event::PROBE_LIMIT;
 use super::policy::{BACKOFF, BACKOFF_CAP, BACKOFF_RESET, JITTER_PERCENT};
@@ -180,14 +180,14 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    /// The backoff after a run that was ready for `served` and exited for `cause`.
-    pub(super) fn after(&mut self, served: Duration, cause: &ExitCause, rng: &mut Rng) -> Duration {
+    /// The backoff after a run that was ready for `served`. It is the longest one unless a restart `may_help`.
+    pub(super) fn after(&mut self, served: Duration, may_help: bool, rng: &mut Rng) -> Duration {
         if served >= BACKOFF_RESET {
             self.short_runs = 0;
         }
         let step = BACKOFF.get(self.short_runs).copied().unwrap_or(BACKOFF_CAP);
         self.short_runs = self.short_runs.saturating_add(1);
-        let pause = if cause.restart_may_help() { step } else { BACKOFF_CAP };
+        let pause = if may_help { step } else { BACKOFF_CAP };
         jitter(pause, rng)
     }
 }
@@ -202,12 +202,15 @@ fn jitter(pause: Duration, rng: &mut Rng) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::ExitCause;
 
     fn pauses(lives: &[(u64, ExitCause)]) -> Vec<u64> {
         let (mut backoff, mut rng) = (Backoff::default(), Rng::new(1));
         lives
             .iter()
-            .map(|(s, cause)| backoff.after(Duration::from_secs(*s), cause, &mut rng).as_millis() as u64)
+            .map(|(s, cause)| {
+                backoff.after(Duration::from_secs(*s), cause.restart_may_help(), &mut rng).as_millis() as u64
+            })
             .collect()
     }
 

@@ -174,7 +174,7 @@ impl Supervisor {
     fn refuse_reboot(&mut self, now: Moment, id: &str) -> Stage {
         let would = format!("reboot this machine for the rolling restart {id}");
         let notice = Notice::WouldAct { action: Automatic::OrderedReboot, would };
-        let reason = format!("{notice}; see kafka-node actions there, or run kafka-node reboot on that node");
+        let reason = format!("{notice}; let it act (see kafka-node actions there), and run kafka-node roll resume");
         self.out.say(notice);
         Stage::Record(StepResult::Failed(reason), PollTimer::due(now))
     }

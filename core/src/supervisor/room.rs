@@ -8,11 +8,13 @@ use super::waiting::Wait;
 
 impl Supervisor {
     /// Ends each pause before a restart, whatever its cause: a JVM does not always name the full disk when it exits.
+    /// A JVM that still runs may be exiting for that disk already.
     pub fn room_was_made(&mut self, now: Moment) {
         if self.has_stopped() {
             return;
         }
         for service in self.jvms.iter_mut() {
+            service.room_made_at = service.run().map(|_| now);
             if let State::Backoff { until, .. } = &mut service.state {
                 *until = now.min(*until);
             }

@@ -146,6 +146,10 @@ pub(super) struct Service {
     pub(super) restarts_on_request: bool,
     /// The present run is being taken out, so its exit announces no restart.
     pub(super) stays_out: bool,
+    /// When a full disk last got room during the present run.
+    pub(super) room_made_at: Option<Moment>,
+    /// How many runs in a row have ended with a full heap, soon after their start.
+    pub(super) full_heaps: u32,
     pub(super) fallback: Fallback,
     /// The present run was not ready yet, and this supervisor knows its settings.
     pub(super) is_on_trial: bool,
@@ -157,6 +161,11 @@ pub(super) struct Service {
     pub(super) outdated: Option<RunId>,
     backoff: Backoff,
 }
+
+/// A restart has helped a broker whose heap lasts this long.
+const HEAP_FILLS_SOON: Duration = Duration::from_secs(600);
+/// The longest time from a write that fails on a full disk to the exit of the JVM.
+const EXIT_FOR_FULL_DISK: Duration = Duration::from_secs(20);
 
 /// What all parts of a supervisor share: the policy, the supervisor's own delay, and the queue of actions.
 #[derive(Debug)]
@@ -200,6 +209,8 @@ impl Service {
             is_removed: false,
             restarts_on_request: false,
             stays_out: false,
+            room_made_at: None,
+            full_heaps: 0,
             fallback: Fallback::Impossible,
             is_on_trial: false,
             way_back_lasts: false,
@@ -389,10 +400,13 @@ impl Service {
         let lived = now.since(ended.born);
         self.last_exit = Some((now, cause.clone()));
         let served = ended.served.map_or(Duration::ZERO, |since| now.since(since));
+        let is_full_soon = cause.is_full_heap() && served < HEAP_FILLS_SOON;
+        self.full_heaps = if is_full_soon { self.full_heaps.saturating_add(1) } else { 0 };
+        let has_new_room = self.room_made_at.take().is_some_and(|at| now.since(at) < EXIT_FOR_FULL_DISK);
         let pause = (wanted && !self.is_removed).then(|| match self.restarts_on_request {
             _ if matches!(cause, ExitCause::Health(HangKind::NoLeader { .. })) => ELECTION_PAUSE,
             true => Duration::ZERO,
-            false => self.backoff.after(served, &cause, &mut out.rng),
+            false => self.backoff.after(served, has_new_room || cause.restart_may_help(), &mut out.rng),
         });
         let again_in = if std::mem::take(&mut self.stays_out) { None } else { pause };
         out.say(Notice::Exited { role, run, cause: cause.clone(), lived, again_in, last_lines });

@@ -20,7 +20,7 @@ pub const GROUPS: [(&str, &[&str]); 4] = [
 const RARE: &str = "Rarely needed";
 /// By command, with the name of the option's field.
 const RARE_OPTIONS: [(&str, &[&str]); 2] = [
-    ("upgrade", &["kafka", "through", "fast"]),
+    ("upgrade", &["kafka", "through", "fast", "retry"]),
     ("apply", &["reversible", "allow_unchecked", "leave_empty", "fill", "retry"]),
 ];
 

@@ -196,9 +196,16 @@ async fn leads(config: &Config) -> bool {
 
 fn add_registered(view: &mut ClusterSnapshot, config: &Config, registered: Registered) {
     view.brokers = brokers(config, |broker| registered.brokers.contains(&broker));
+    let is_over = |number: i64| {
+        let mut online = registered.online.iter().filter_map(|(_, online)| online.as_ref().ok());
+        online.any(|it| it.facts.started_after_stop == Some(number))
+    };
     match cluster_stop(&registered.cluster_stop) {
-        Ok(Some(ClusterStop { binds: Binds::All, text, .. })) => view.cluster_stop = Some(text),
-        Ok(Some(ClusterStop { binds: Binds::PoweringOff, .. })) => view.all_power_off = true,
+        Ok(Some(ClusterStop { binds: Binds::All, text, number })) => {
+            view.cluster_stop = Some(text);
+            view.is_cluster_stop_over = is_over(number);
+        }
+        Ok(Some(ClusterStop { binds: Binds::PoweringOff, number, .. })) => view.all_power_off = !is_over(number),
         Ok(Some(ClusterStop { binds: Binds::Nobody, .. }) | None) => {}
         // An order only waives the safety check, so the check does not depend on it.
         Err(why) => view.damaged.push(StoreError::Invalid(CLUSTER_STOP, why).to_string()),

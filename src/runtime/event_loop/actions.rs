@@ -29,7 +29,14 @@ impl EventLoop {
                     self.probes.note_broker_start(self.reporter.losses.clone());
                 }
                 self.follow_start(role);
-                self.children.spawn(self.settings.plan(role), role, run);
+                if role == Role::Kafka && self.node.supervisor().survives_full_heap() {
+                    tracing::warn!(
+                        "the broker's heap was full twice in a row, so this run does not exit for that; raise [kafka] heap"
+                    );
+                    self.children.spawn_surviving(self.settings.plan(role), run);
+                } else {
+                    self.children.spawn(self.settings.plan(role), role, run);
+                }
             }
             Action::SpawnVoter { run } => {
                 self.follow_start(Role::Kafka);

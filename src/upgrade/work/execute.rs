@@ -170,7 +170,11 @@ impl UpgradeWorker<'_> {
             Task::Prove(proof) => self.prove(work, proof).await?,
             Task::Record(change) => self.record(work, *change).await?,
             Task::ConfirmRunning => work.confirm_running(&store.read(REQUEST_TIMEOUT).await?)?,
-            Task::BeginRoll => store.begin_roll(work.new_roll(&self.order, &wall_clock()), REQUEST_TIMEOUT).await?,
+            Task::BeginRoll => {
+                let roll = work.new_roll(&self.order, &wall_clock());
+                let roll = roll.pausing_after_broker(|node| self.config.has_broker_on(node));
+                store.begin_roll(roll, REQUEST_TIMEOUT).await?;
+            }
             Task::FollowOperator => {
                 let doc = store.read(REQUEST_TIMEOUT).await?;
                 match work.confirm_running(&doc) {
@@ -244,6 +248,11 @@ impl UpgradeWorker<'_> {
             Proof::Written => await_written(config, CLUSTER_TIMEOUT).await?,
             Proof::MayWithdraw => proofs::may_withdraw(config, CLUSTER_TIMEOUT).await?,
             Proof::Settings => apply::prove(config, &work.upgrade, CLUSTER_TIMEOUT).await?,
+            Proof::Healthy => {
+                if let Some(fault) = read_snapshot(config, CLUSTER_TIMEOUT).await.first_fault() {
+                    return Err(format!("the way back stays open until the cluster is healthy: {fault}; to end it anyway, run kafka-node upgrade abort, and then upgrade --to again").into());
+                }
+            }
             Proof::Readable => {
                 let snapshot = read_snapshot(config, CLUSTER_TIMEOUT).await;
                 if let Some(unread) = snapshot.unread.first() {

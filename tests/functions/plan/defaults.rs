@@ -40,6 +40,15 @@ fn only_brokers_with_a_small_heap_get_a_short_session() {
 }
 
 #[test]
+fn the_short_session_gives_way_to_a_slower_heartbeat_of_any_broker() {
+    let session = |text: String| value(&text, machine(8, 2), Role::Controller, SESSION);
+    let of_all = |millis| format!("kafka.properties.'broker.heartbeat.interval.ms' = {millis}\n{KRAFT}");
+    assert_eq!([300, 6000].map(of_all).map(session), [Some("5000".to_owned()), None]);
+    let of_another = KRAFT.replacen("\nid = 3\n", "\nid = 3\nproperties.'broker.heartbeat.interval.ms' = 6000\n", 1);
+    assert_eq!(session(of_another), None);
+}
+
+#[test]
 fn all_log_directories_together_get_about_one_recovery_thread_for_each_core() {
     for (cores, directories, threads) in [(64, 12, "6"), (2, 12, "1"), (8, 1, "8")] {
         let paths: Vec<String> = (0..directories).map(|disk| format!("/disk{disk}/kafka")).collect();

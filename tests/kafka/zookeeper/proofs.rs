@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::roll::RollDoc;
-use kafka_node::cluster::store::{Procedure, Trust};
+use kafka_node::cluster::store::{Procedure, Store, Trust};
 use kafka_node::model::documents::{ROLL, UPGRADE, WATCHDOG};
 use kafka_node::model::{
-    ALL_POWER_OFF, ActionOff, Binds, NodeName, OffScope, Release, RollTask, RollVerb, SharedState, Switches,
-    WatchdogOff,
+    ALL_POWER_OFF, ActionOff, Binds, NodeFacts, NodeName, OffScope, Presence, Release, RollTask, RollVerb,
+    SharedOutcome, SharedState, Switches, WatchdogOff,
 };
 use kafka_node::upgrade::stages::document::{Upgrade, UpgradeDoc};
 
@@ -66,6 +67,28 @@ async fn the_order_of_a_node_that_powers_off_binds_no_other_and_replaces_none_of
     store.order_cluster_stop("kafka-node of kafkanode2", ALL_POWER_OFF, LIMIT).await.expect("nothing to do");
     assert_eq!(binds().await, Some(Binds::All));
     machine.check("can-reboot", 0, &["the whole cluster is being stopped"]);
+}
+
+/// kafkanode2 is online with these facts for as long as the store lives.
+async fn publishing(room: &Room, facts: NodeFacts) -> Store {
+    let (store, presence) = (room.store(), Presence { facts: Some(Box::new(facts)), ..Presence::default() });
+    let outcome = store.exchange::<UpgradeDoc, ApplyDoc>(&identity(2), &presence, LIMIT).await;
+    assert!(matches!(outcome, SharedOutcome::Seen(_)), "{outcome:?}");
+    store
+}
+
+#[tokio::test]
+async fn the_order_to_stop_waives_the_safety_check_only_until_a_node_has_started_again() {
+    let room = Room::new("order-over").await;
+    let machine = Machine::new(&room);
+    room.store().order_cluster_stop("ops", "rack moves", LIMIT).await.expect("an order");
+    let number = state(&room).await.cluster_stop.expect("an order").number;
+    for (started_after, code) in [(number - 1, 0), (number, 1)] {
+        let store =
+            publishing(&room, NodeFacts { started_after_stop: Some(started_after), ..NodeFacts::default() }).await;
+        machine.check("can-reboot", code, &[]);
+        store.close().await;
+    }
 }
 
 #[tokio::test]

@@ -106,14 +106,16 @@ fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
 }
 
 #[test]
-fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_but_not_in_a_script() {
+fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_and_yes_in_a_script() {
     let mut node = with_data(member(100, [100, 101, 102], "serve leader 0"));
     node.run();
     node.status_with("ready", |status| status["node"]["ready"] == true);
     let (words, code) = on_terminal(&node.command(&["stop"]), "n\n");
     assert!(words.contains("n100 is not safe to stop now") && code == 1, "{words}");
+    let refused = node.spawn(&["stop"]).wait_with_output().expect("it exits");
+    assert_eq!(refused.status.code(), Some(75));
     assert_eq!(node.status()["node"]["ready"], true);
-    let script = node.spawn(&["stop"]);
+    let script = node.spawn(&["stop", "--yes"]);
     assert_eq!(node.end(), 3);
     assert!(script.wait_with_output().expect("it exits").status.success());
 }

@@ -133,7 +133,7 @@ impl World {
             Proof::NoController => self.phases().all(|phase| phase < Some(MigrationPhase::Copying)),
             Proof::SameMetadata => self.is_written,
             Proof::Written | Proof::MayWithdraw => self.is_written || !self.has_majority(),
-            Proof::Settings | Proof::Readable | Proof::Storable => true,
+            Proof::Settings | Proof::Healthy | Proof::Readable | Proof::Storable => true,
             Proof::Releases => work.judge_releases(&[]) == Ok(None),
         }
     }

@@ -38,6 +38,9 @@ pub struct RollDoc {
     /// The roll pauses when its first node is done, until the `resume` of this command. That `resume` removes the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_after_first: Option<WorkCommand>,
+    /// The node that counts as the first one for that pause, if earlier steps restart no broker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_broker: Option<String>,
     /// The start time, as RFC 3339 in UTC by the clock of the machine where the roll was started. Only shown to people.
     pub since: String,
     pub state: RollState,
@@ -179,6 +182,7 @@ impl RollDoc {
             is_of_apply: Some(false),
             examined: None,
             pause_after_first: None,
+            first_broker: None,
             since: since.to_owned(),
             state,
             steps,
@@ -201,6 +205,20 @@ impl RollDoc {
             step.services = of_node.map(|(_, roles)| roles.clone()).unwrap_or_default();
         }
         self
+    }
+
+    /// The same roll, whose planned pause follows the first step that `restarts_broker`. No client would notice a fault
+    /// of the steps before.
+    pub fn pausing_after_broker(mut self, restarts_broker: impl Fn(&str) -> bool) -> RollDoc {
+        let first = self.steps.iter().position(|step| restarts_broker(&step.node));
+        let later = first.filter(|index| *index > 0 && self.pause_after_first.is_some());
+        self.first_broker = later.map(|index| self.steps[index].node.clone());
+        self
+    }
+
+    fn is_first_done(&self) -> bool {
+        let mut done = self.steps.iter().filter(|step| matches!(step.state, StepState::Done { .. }));
+        done.any(|step| self.first_broker.as_ref().is_none_or(|first| *first == step.node))
     }
 
     /// The document with which this roll begins, unless the `last` one is still in progress.
@@ -334,7 +352,7 @@ impl RollDoc {
                         step.state = StepState::Waiting;
                     }
                 }
-                if doc.done() > 0 {
+                if doc.is_first_done() {
                     doc.pause_after_first = None;
                 }
                 doc.finish();
@@ -376,15 +394,23 @@ impl RollDoc {
 
     /// The planned pause, if the roll has reached it. An operator may have paused it already during the first step.
     pub fn awaited(&self) -> Option<Awaited> {
-        let has_reached = matches!(self.state, RollState::Paused { .. }) && self.done() > 0;
+        let has_reached = matches!(self.state, RollState::Paused { .. }) && self.is_first_done();
         if has_reached { self.pause_after_first.map(Awaited::AfterFirstNode) } else { None }
+    }
+
+    /// The node that the operator looks at during the planned pause.
+    pub fn first_node_shown(&self) -> Option<&str> {
+        self.awaited()?;
+        self.first_broker.as_deref().or(self.steps.first().map(|step| step.node.as_str()))
     }
 
     /// What follows the number of nodes that are done; empty without a planned pause.
     pub(super) fn pause_remark(&self) -> String {
         match (self.awaited(), self.pause_after_first) {
             (Some(awaited), _) => format!("; waiting for the command {}", awaited.command()),
-            (None, Some(_)) if !self.is_over() => "; pauses after the first node".to_owned(),
+            (None, Some(_)) if !self.is_over() => {
+                format!("; pauses after {}", self.first_broker.as_deref().unwrap_or("the first node"))
+            }
             (None, Some(_) | None) => String::new(),
         }
     }
@@ -463,7 +489,7 @@ impl RollDoc {
     /// A planned pause begins in the write that records the first node as done, so no other node can begin in between.
     /// It also follows the only node, because further stages may come after this roll.
     fn finish(&mut self) {
-        if self.pause_after_first.is_some() && self.done() > 0 {
+        if self.pause_after_first.is_some() && self.is_first_done() {
             if self.state == RollState::Running {
                 self.state = RollState::Paused { by: PAUSE_OPTION.to_owned() };
             }
@@ -673,6 +699,16 @@ mod tests {
         let only = step(&pausing(1), 1);
         assert!(only.awaited().is_some());
         assert_eq!(only.resume().expect("resumed").state, RollState::Done);
+    }
+
+    #[test]
+    fn a_planned_pause_follows_the_first_node_with_a_broker() {
+        let roll = pausing(3).pausing_after_broker(|it| it != node(1).as_str());
+        let after_controller = RollDoc::parse(step(&roll, 1).render().as_bytes()).expect("a roll");
+        assert_eq!(tasks(&after_controller), ["rest", "begin", "rest"]);
+        let resumed = after_controller.pause("ada").and_then(|it| it.resume()).expect("resumed");
+        assert!(step(&resumed, 2).awaited().is_some());
+        assert!(step(&pausing(3).pausing_after_broker(|_| false), 1).awaited().is_some());
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub struct ClusterSnapshot {
     pub left: Vec<NodeName>,
     /// The current order to stop all nodes, as text.
     pub cluster_stop: Option<String>,
+    /// A node has started since that order, which therefore no longer waives the safety check.
+    pub is_cluster_stop_over: bool,
     /// A node has found that all machines power off, and may be gone since.
     pub all_power_off: bool,
     /// Damaged shared documents on which the safety of a stop does not depend, one text for each.
@@ -50,6 +52,19 @@ pub struct ClusterSnapshot {
 }
 
 impl ClusterSnapshot {
+    /// Why the cluster is not healthy. A replica that a reassignment adds may be behind.
+    pub fn first_fault(&self) -> Option<String> {
+        let brokers = self.brokers.iter().filter(|it| !it.registered);
+        let brokers = brokers.map(|it| format!("the broker of {} is not registered", it.node));
+        let members = self.members.iter().filter(|it| it.state.role().is_none());
+        let members = members.map(|it| format!("the quorum member of {} does not serve", it.node));
+        let lacks_replica =
+            |it: &PartitionSeen| it.leader.is_none() || (!it.reassigning && it.in_sync.len() < it.replicas.len());
+        let topics = self.topics.iter().filter(|it| it.partitions.iter().any(lacks_replica));
+        let topics = topics.map(|it| format!("the topic {} is under-replicated", it.name));
+        self.unread.iter().cloned().chain(brokers).chain(members).chain(topics).next()
+    }
+
     /// Moves each of the `leaving` nodes to `left` if it is down, and has no replica and no vote.
     pub fn set_aside(&mut self, leaving: &[NodeName]) {
         let partitions = || self.topics.iter().flat_map(|topic| &topic.partitions);
@@ -223,10 +238,10 @@ const MOST_BEHIND: u32 = 1_000;
 /// Decides whether it is safe to stop the node of `policy`.
 ///
 /// If something could not be read, the answer is no, but everything else is still checked. With an order to stop all
-/// nodes the answer is always yes: the person who gave the order has decided. The answer is also yes if all machines
-/// are powering off, for example in a power cut: then no other node needs this one.
+/// nodes the answer is always yes: the person who gave the order has decided. That ends when a node has started again.
+/// The answer is also yes if all machines are powering off, for example in a power cut: then no other node needs this one.
 pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
-    if let Some(order) = &view.cluster_stop {
+    if let Some(order) = view.cluster_stop.as_ref().filter(|_| !view.is_cluster_stop_over) {
         return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order.clone() }] };
     }
     let nodes: Vec<&NodeSeen> = view.nodes.iter().filter(|other| other.node != policy.node).collect();

@@ -17,7 +17,7 @@ use super::stage::Stage;
 pub enum Finish {
     #[default]
     Timer,
-    /// An operator has started the upgrade with `--pause-before-finish`.
+    /// An operator has started the upgrade without a soak time.
     Operator,
     /// The same, because `finish-upgrade` only reported on a node when the stage was due.
     Withheld,

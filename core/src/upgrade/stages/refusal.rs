@@ -21,6 +21,8 @@ pub enum Refusal {
         "an upgrade to Kafka {to} is in progress\n  help: to see its progress: kafka-node upgrade status; to end it: kafka-node upgrade abort"
     )]
     InProgress { to: String },
+    #[error("an operator has aborted the upgrade to Kafka {to}\n  help: to continue it, add --retry")]
+    Aborted { to: String },
     #[error("no upgrade is in progress")]
     NotInProgress,
     #[error(
@@ -58,6 +60,7 @@ impl From<Refusal> for Objection {
             Refusal::NoEarlierRelease => ObjectionCode::NoEarlierRelease,
             Refusal::Unsuitable { .. } | Refusal::Obstacles { .. } => ObjectionCode::ReleaseUnsuitable,
             Refusal::InProgress { .. } => ObjectionCode::UpgradeInProgress,
+            Refusal::Aborted { .. } => ObjectionCode::ChangeAborted,
             Refusal::NotInProgress => ObjectionCode::NothingInProgress,
             Refusal::StoppingControllers => ObjectionCode::ControllersStopping,
             Refusal::Roll(_) => ObjectionCode::OrderImpossible,

@@ -76,6 +76,8 @@ pub enum Proof {
     MayWithdraw,
     /// The release at the end of the upgrade accepts the settings that the cluster stores.
     Settings,
+    /// All brokers and quorum members serve, and all replicas are in sync.
+    Healthy,
     /// The state of the cluster can be read completely.
     Readable,
     /// Each broker runs what the stage gave it. If one does not, the upgrade stops.
@@ -123,7 +125,9 @@ impl Upgrade {
             ),
             Stage::Migration(_) => ([self.before_phase(stage.phase()), vec![Task::KeepCopy]].concat(), Vec::new()),
         };
-        Step { before: [before, self.before_kafka_4(stage)].concat(), at_once, proof }
+        // No person looks at the cluster when a timer ends the way back.
+        let health = Vec::from_iter(self.ends_soak_time().then_some(Prove(Proof::Healthy)));
+        Step { before: [health, before, self.before_kafka_4(stage)].concat(), at_once, proof }
     }
 
     /// What must be true before the nodes enter a phase. Later it would be too late: a broker that starts without

@@ -35,6 +35,8 @@ pub struct Request {
     pub pause_after_first: bool,
     /// A person begins each step that cannot be undone, in place of the timer.
     pub pause_before_finish: bool,
+    /// No person reads the plan, and none has asked to repeat an aborted upgrade.
+    pub is_unattended: bool,
     /// The features that keep their level.
     pub skipped_features: BTreeSet<String>,
     /// For [`RollDoc::examined`].
@@ -192,11 +194,14 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     let mut request = request.clone();
     request.skipped_features.extend(aborted.iter().flat_map(|it| it.skipped_features.clone()));
     let mut planned = plan_stages(&request, known)?;
-    if let Some(aborted) = aborted {
-        inherit_choices(aborted, &mut planned);
-    }
+    let left_out = |name| format!("{name} stays as it is, because the aborted upgrade had --skip-feature {name}");
+    planned.notes.extend(aborted.iter().flat_map(|it| &it.skipped_features).map(left_out));
     if planned.upgrade.stages.is_empty() {
         return Ok(planned);
+    }
+    // Work that is still tentative was withdrawn by kafka-node.
+    if let Some(aborted) = aborted.filter(|it| request.is_unattended && !it.is_tentative) {
+        return Err(Refusal::Aborted { to: aborted.to.kafka.clone() }.into());
     }
     planned.upgrade.examined.clone_from(&request.examined);
     add_waits(&request, known, &mut planned);
@@ -211,18 +216,6 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
         return Err(Unplanned::Needs(Need::Presences(unknown)));
     }
     Ok(planned)
-}
-
-/// Keeps the wait of the `aborted` upgrade, and names each choice that comes from there.
-fn inherit_choices(aborted: &Upgrade, Planned { upgrade, notes }: &mut Planned) {
-    let left_out = |name| format!("{name} stays as it is, because the aborted upgrade had --skip-feature {name}");
-    notes.extend(aborted.skipped_features.iter().map(left_out));
-    if aborted.finish != Finish::Timer && upgrade.finishes_automatically() {
-        upgrade.finish = aborted.finish;
-        notes.push(
-            "as in the aborted upgrade, a step that cannot be undone waits for kafka-node upgrade resume".to_owned(),
-        );
-    }
 }
 
 /// Adds the points at which the upgrade waits for a person.
@@ -244,9 +237,7 @@ fn add_waits(request: &Request, known: &Known, Planned { upgrade, notes }: &mut 
         upgrade.pause_after_first = pause.stage;
         notes.push(pause.note);
     }
-    if request.pause_before_finish && upgrade.irreversible().next().is_none() {
-        notes.push("--pause-before-finish has no effect, because each step can be undone".to_owned());
-    } else if request.pause_before_finish {
+    if request.pause_before_finish && upgrade.irreversible().next().is_some() {
         upgrade.finish = Finish::Operator;
     }
     let reporting =

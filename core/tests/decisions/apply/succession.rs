@@ -11,7 +11,7 @@ use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::Order;
 use kafka_node_core::membership::moves::Mode;
 use kafka_node_core::membership::placement::{Broker, Directory, Goal, Job, Layout};
-use kafka_node_core::model::{BrokerId, NodeName, ObjectionCode, Role, RollVerb, WorkCommand};
+use kafka_node_core::model::{BrokerId, NodeName, ObjectionCode, Role, RollVerb, StepResult, WorkCommand};
 use kafka_node_core::workflow::Round;
 
 use super::document::{change, with_batch};
@@ -206,4 +206,19 @@ fn the_pause_follows_the_first_node_with_new_settings() {
     };
     assert_eq!(pause(&[of(Role::ZooKeeper, Some("n2")), of(Role::Kafka, None)]), Some(1));
     assert_eq!(pause(&[of(Role::ZooKeeper, Some("n2"))]), Some(0));
+}
+
+#[test]
+fn other_files_replace_a_change_that_waits_at_its_planned_pause() {
+    let mut last = change(&[restart(&[])]);
+    last.flow.pause_after_first = Some(0);
+    let mut waits = RollDoc { pause_after_first: Some(WorkCommand::Apply), ..roll(RollState::Running) };
+    for result in [StepResult::Began, StepResult::Done] {
+        waits = waits.record(&NodeName::new("n1"), "c1.1", &result, "", "", "").expect("its turn");
+    }
+    assert!(last.flow.has_pause_left(Some(&waits)));
+    assert_eq!(waits.first_node_shown(), Some("n1"));
+    assert_eq!(successions(last, Some(waits)), ["joins", "joins", "plans"]);
+    let planned = Planned { stages: vec![(restart(&[]), String::new())], ..Planned::default() };
+    assert_eq!(["n1", "n2"].map(|node| planned.passes_over(node)), [false, true]);
 }

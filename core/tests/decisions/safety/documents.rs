@@ -72,6 +72,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
                 is_of_apply: None,
                 examined: None,
                 pause_after_first: None,
+                first_broker: None,
                 since,
                 state,
                 steps,

@@ -52,6 +52,7 @@ pub fn healthy(nodes: usize) -> Written {
             .collect(),
         left: vec![],
         cluster_stop: None,
+        is_cluster_stop_over: false,
         all_power_off: false,
         damaged: vec![],
         unread: vec![],

@@ -86,6 +86,23 @@ fn a_heap_that_runs_out_soon_after_the_start_goes_back() {
 }
 
 #[test]
+fn a_broker_whose_heap_is_full_soon_after_each_start_survives_the_third_time() {
+    for (seconds, survives) in [(5, [false, true]), (601, [false, false])] {
+        let mut driver = Driver::new(Roles { zookeeper: true, controller: false, kafka: true });
+        let seen = [(); 2].map(|()| {
+            serve(&mut driver);
+            driver.now = driver.now + Duration::from_secs(seconds);
+            driver.runs_out_of_memory();
+            driver.tell(Event::Fence { ask: driver.fence, outcome: FenceOutcome::AlreadyClosed });
+            driver.quorum();
+            driver.pass(Duration::from_millis(1));
+            driver.supervisor.survives_full_heap()
+        });
+        assert_eq!(seen, survives, "{seconds}");
+    }
+}
+
+#[test]
 fn settings_that_keep_records_never_go_back_after_the_start() {
     let keys = ["log.retention.bytes", "log.cleanup.policy", "unclean.leader.election.enable", "min.insync.replicas"];
     assert!(keys.into_iter().all(kafka_node_core::supervisor::is_relied_on));

@@ -410,3 +410,12 @@ fn an_order_to_stop_all_nodes_stops_only_those_that_it_binds() {
         assert_eq!(driver.ends(Role::Kafka), stops, "{binds:?}, {powers_off}");
     }
 }
+
+#[test]
+fn a_node_that_has_started_after_the_order_to_stop_says_so_at_once() {
+    let mut driver = Driver::gated(Roles::BOTH, None, &FoundRuns::default(), Gate::Always);
+    serve(&mut driver);
+    driver.reads_with(RollTask::Rest, Some(ClusterStop { number: 7, text: "requested".to_owned(), binds: Binds::All }));
+    assert_eq!(driver.supervisor.started_after_stop(), Some(7));
+    assert!(!driver.ends(Role::Kafka));
+}

@@ -7,6 +7,7 @@ use kafka_node_core::cluster::documents::json;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::safety::verdict::{BrokerSeen, ClusterSnapshot};
 use kafka_node_core::model::{
     ActionMode, Awaited, BrokerId, Migration, MigrationPhase, NodeFacts, NodeName, Release, StepResult, WorkCommand,
     WorkKind,
@@ -15,7 +16,7 @@ use kafka_node_core::upgrade::settings::stored::{Broker, Stored};
 use kafka_node_core::upgrade::stages::aborted::former_choice;
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
-use kafka_node_core::upgrade::stages::step::{Change, Task};
+use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node_core::upgrade::work::planning::{Known, Need, Question, Request, Unplanned, plan};
 use kafka_node_core::upgrade::work::tasks::Work;
 
@@ -252,12 +253,11 @@ fn a_first_step_that_cannot_be_undone_waits_while_a_node_only_reports() {
 }
 
 #[test]
-fn an_upgrade_that_continues_an_aborted_one_keeps_its_choices() {
+fn an_upgrade_that_continues_an_aborted_one_skips_the_same_features() {
     let request = Request { pause_before_finish: true, ..skipping(&["share.version"]) };
     let waits = started(&request, &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
     let after = |last: Upgrade| started(&usual(), &Known { last: Some(last), ..restarted(CAN_WAIT) }).expect("a plan");
     let continued = after(waits.abort("ada"));
-    assert_eq!(continued.awaited(None), Some(Awaited::BeforeFinish));
     assert!(continued.plan_text().contains("share.version: stays as it is"));
 
     let other = Release { kafka: "4.3.0".to_owned(), ..Release::default() };
@@ -265,6 +265,26 @@ fn an_upgrade_that_continues_an_aborted_one_keeps_its_choices() {
         let new = after(last);
         assert!(raises(&new) && new.skipped_features.is_empty());
     }
+}
+
+#[test]
+fn the_timer_ends_the_way_back_only_on_a_healthy_cluster() {
+    let due = started(&usual(), &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
+    assert!(raises(&due) && tasks(&due).first() == Some(&Task::Prove(Proof::Healthy)), "{:?}", tasks(&due));
+    let fault = |registered| {
+        let brokers = vec![BrokerSeen { node: NodeName::new("n2"), broker: BrokerId(2), registered }];
+        ClusterSnapshot { brokers, ..ClusterSnapshot::default() }.first_fault()
+    };
+    assert_eq!([true, false].map(fault), [None, Some("the broker of n2 is not registered".to_owned())]);
+}
+
+#[test]
+fn a_script_does_not_continue_an_aborted_upgrade() {
+    let script = Request { is_unattended: true, ..usual() };
+    let aborted = started(&script, &cluster(CAN_WAIT)).expect("a plan").abort("ada");
+    let known = Known { last: Some(aborted), ..cluster(CAN_WAIT) };
+    assert!(started(&script, &known).is_err_and(|it| it.contains("--retry")));
+    assert!(started(&usual(), &known).is_ok());
 }
 
 #[test]

@@ -78,7 +78,8 @@ impl Cluster {
     fn start(mut bed: Bed) -> Cluster {
         let mounts = tempfile::Builder::new().prefix("kafka-node-disks-").tempdir().expect("a directory");
         let disks = NODES.map(|n| Disk::mount(mounts.path().join(format!("kafkanode{n}"))));
-        let text = format!("kafka.log_dirs = ['{}/{{node}}/kafka']\n", mounts.path().display());
+        let text =
+            format!("kafka.log_dirs = ['{}/{{node}}/kafka']\nactions.take-out = 'act'\n", mounts.path().display());
         fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
         fs::write(bed.config().with_file_name("conf.d/loop.toml"), text).expect("a drop-in");
         for n in NODES {

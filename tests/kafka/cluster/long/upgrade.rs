@@ -135,10 +135,7 @@ fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
     let (started, said) = say(&bed, 1, &["upgrade", "--yes", "--back"]);
     assert!(!started && said.contains("the feature levels were raised"), "{said}");
 
-    upgrade(
-        &["--to", "4.4.0", "--pause-after-first", "--pause-before-finish", "--skip-feature", "share.version"],
-        &new,
-    );
+    upgrade(&["--to", "4.4.0", "--pause-after-first", "--skip-feature", "share.version"], &new);
     assert_waits(&bed, "after its first node");
     bed.kill_all(None);
     bed.start(1);

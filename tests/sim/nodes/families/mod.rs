@@ -18,7 +18,7 @@ pub struct Family {
 /// It takes too long for `cargo test`.
 pub const WEEK: &str = "ordinary-week";
 
-pub const FAMILIES: [Family; 14] = [
+pub const FAMILIES: [Family; 15] = [
     Family { name: "lost-disks", schedule: lost_disks::pairs, seeds: 36 },
     Family { name: "hasty-recover", schedule: lost_disks::hasty, seeds: 18 },
     Family { name: "slow-disk", schedule: slow_disks::with_further_faults, seeds: 21 },
@@ -29,6 +29,7 @@ pub const FAMILIES: [Family; 14] = [
     Family { name: "full-by-design", schedule: ordinary::full_by_design, seeds: 3 },
     Family { name: "forgotten-topic", schedule: ordinary::forgotten_topic, seeds: 3 },
     Family { name: "nightly-load", schedule: ordinary::nightly_load, seeds: 3 },
+    Family { name: "burst", schedule: ordinary::burst, seeds: 3 },
     Family { name: "reload-while-full", schedule: ordinary::reload_while_full, seeds: 3 },
     Family { name: "hourly-snapshots", schedule: ordinary::hourly_snapshots, seeds: 1 },
     Family { name: "patch-day", schedule: ordinary::patch_day, seeds: 3 },

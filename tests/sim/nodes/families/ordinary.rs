@@ -1,5 +1,5 @@
-//! Days on which nothing is wrong, or nothing that plain Kafka's clients would notice. In the first five families, the
-//! seed 0 has the sizes and times of a run on real JVMs.
+//! Days on which nothing is wrong, or nothing that plain Kafka's clients would notice. Except for the patch day and the week, the
+//! seed 0 is modelled on a run on real JVMs.
 
 use kafka_node_core::model::{GIB, MIB, Rng, RollVerb};
 
@@ -79,6 +79,16 @@ pub fn nightly_load(seed: u64) -> Schedule {
         Step::Pass(10 * MIN),
     ];
     Schedule { cluster, steps }
+}
+
+/// A burst is over within two samples of the disk, and fits only without the reserve.
+pub fn burst(seed: u64) -> Schedule {
+    let vary = &mut Variation::new(seed);
+    let cluster = Cluster { disk_speed: GIB, ..one_node(seed, 200 * GIB, vec![NewPartition::new("events", &[0])]) };
+    let rate = vary.of(200 * MIB);
+    let load = Client { total: Some(3 * rate), ..Client::java("batch", "events", rate) };
+    let leave = Step::Leave(0, 2 * GIB + vary.of(38 * MIB));
+    Schedule { cluster, steps: vec![SETTLE, leave, SETTLE, Step::Produce(load), Step::Pass(4 * MIN)] }
 }
 
 /// A disk is steady at 98.5 %. kafka-node has learnt that with its watchdog off, and is then reloaded.

@@ -9,6 +9,8 @@ use crate::schedule::between;
 /// Nodes and voters.
 const SIZES: [(usize, usize); 7] = [(3, 3), (5, 5), (3, 3), (5, 3), (3, 3), (3, 1), (2, 1)];
 
+pub const TAKES_OUT: &str = "actions.take-out = 'act'";
+
 pub fn cluster(kind: Kind, nodes: usize) -> Cluster {
     Cluster::new(kind, nodes).with_topic("orders", nodes.min(3), |it| it.syncs = true)
 }

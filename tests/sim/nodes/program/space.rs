@@ -111,7 +111,7 @@ impl At<'_> {
         let reserve = match disk.reserve {
             Found::Nothing => Reserve::Missing,
             Found::Kept(bytes) => Reserve::Kept(bytes),
-            Found::Released => Reserve::Released(reserve::bytes(self.round.reserve, disk.size)),
+            Found::Released => Reserve::Released(reserve::released(self.round.reserve, disk.size)),
         };
         let is_overruled = self.round.overrules(|| Some(Duration::from_millis(changed_at)));
         let whole_reserve = self.round.whole_reserve(disk.size);

@@ -39,7 +39,11 @@ fn runaway(seed: u64, producers: u64) -> World {
 
 /// `kafka-node disks rescue` has released the reserves and set the brake, although `[disks] brake` is off.
 fn rescued(seed: u64) -> World {
-    let cluster = Cluster { settings: "disks.brake = false", ..cluster(seed, SMALL) };
+    rescued_with(seed, SMALL, 48 * MIB, 4 * MIB)
+}
+
+fn rescued_with(seed: u64, disk_size: u64, free: u64, rate: u64) -> World {
+    let cluster = Cluster { settings: "disks.brake = false", ..cluster(seed, disk_size) };
     let mut world = World::started(&cluster, seed);
     for disk in world.hosts.iter_mut().flat_map(|it| &mut it.disks) {
         disk.reserve = Found::Released;
@@ -47,8 +51,8 @@ fn rescued(seed: u64) -> World {
     }
     let set = steps(&Quotas::new(), Brake::On(Rate::CRAWL), 0).into_iter().flatten();
     *world.quotas.edit() = set.map(|(entity, value)| (entity, value.unwrap())).collect();
-    world.go(&fill(&cluster, 48 * MIB));
-    world.go(&producers(2, 4 * MIB));
+    world.go(&fill(&cluster, free));
+    world.go(&producers(2, rate));
     world
 }
 
@@ -173,6 +177,30 @@ fn a_rescue_holds_in_spite_of_the_switch_until_there_is_room() {
     assert!(world.hosts[0].is_throttled && all_live(&world) && world.quotas.is_braked(), "{world}");
     make_room(&mut world, 150 * SEC);
     assert!(!world.hosts[0].is_throttled && world.quotas.values().is_empty(), "{world}");
+}
+
+#[test]
+fn a_rescue_ends_with_less_room_than_the_whole_reserve_needs() {
+    let mut world = rescued_with(0, 100 * GIB, 127 * MIB, MIB / 2);
+    world.wait(MIN);
+    assert!(says(&world, 0, Shortage::RESERVE_RELEASED, "512"), "{world}");
+    world.hosts.iter_mut().for_each(|it| it.disks[0].size += 1400 * MIB);
+    world.wait(2 * MIN);
+    assert!(written_in(&mut world, MIN).iter().all(|bytes| *bytes > 12 * MIB), "{world}");
+    assert_eq!(world.hosts[0].disks[0].reserve, Found::Kept(128 * MIB), "{world}");
+}
+
+#[test]
+fn the_brake_ends_soon_on_an_empty_disk_also_across_a_reload() {
+    for reloads in [vec![], vec![Reload(0), Reload(1), Reload(2)]] {
+        let mut world = filling(&cluster(0, 100 * GIB), 0, 480 * MIB, 2, 4 * MIB);
+        world.wait(5 * MIN);
+        assert!(world.quotas.is_braked(), "{world}");
+        make_room(&mut world, 10 * SEC);
+        world.go(&reloads);
+        world.wait(50 * SEC);
+        assert!(!world.quotas.is_braked(), "{world}");
+    }
 }
 
 #[test]
@@ -474,6 +502,16 @@ fn with_reserves(cluster: Cluster, free: u64) -> World {
     world.go(&[Pass(10 * SEC), Step::Preload("orders", 90 * GIB, 0)]);
     world.go(&[0, 1, 2].map(|node| Step::Leave(node, GIB + free)));
     world
+}
+
+#[test]
+fn a_broker_whose_disk_has_filled_at_once_gets_the_reserve_and_starts_without_a_pause() {
+    for seed in 0..3 {
+        let mut world = with_reserves(cluster(seed, 100 * GIB), 5 * GIB);
+        world.go(&producers(1, MIB));
+        world.go(&[Pass(MIN), Step::Leave(0, GIB), Pass(30 * SEC)]);
+        assert!(world.hosts[0].has_had_full_disk && world.serves(0), "{world}");
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use kafka_node_core::model::{Automatic, RollVerb};
 
 use crate::clock::{MIN, SEC};
 use crate::nodes::families::emergencies::{all_at_once, two_topics};
+use crate::nodes::families::slow_disks::TAKES_OUT;
 use crate::nodes::schedule::Step::{Down, Freeze, Heal, Pass, Reboot, Roll, Thaw, WatchdogOff};
 use crate::nodes::schedule::{Cluster, Halt, Kind, Schedule};
 use crate::nodes::world::World;
@@ -30,7 +31,7 @@ fn longest_stand(world: &World) -> u64 {
 fn a_slow_disk_filling_disks_and_a_power_cut_meet_the_real_guard() {
     for seed in 0..3 {
         let Schedule { cluster, steps } = all_at_once(seed);
-        let mut world = World::started(&cluster, seed);
+        let mut world = World::started(&Cluster { settings: TAKES_OUT, ..cluster }, seed);
         world.go(&steps);
         let actions = [Automatic::TakeOut, Automatic::Brake, Automatic::Reserve, Automatic::WriteBack];
         assert!(actions.iter().all(|it| world.counts.acted.contains(it)), "{:?}: {world}", world.counts.acted);

@@ -9,7 +9,7 @@ use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, MS, SEC};
 use crate::nodes::families::ordinary::snapshot;
-use crate::nodes::families::slow_disks::{cluster, orders, with_further_faults};
+use crate::nodes::families::slow_disks::{self as family, TAKES_OUT, orders, with_further_faults};
 use crate::nodes::schedule::Condition::{Slow, SlowUnderLoad, Sound, Stalled, Weak};
 use crate::nodes::schedule::Step::{Disk, Down, Heal, KillBroker, Pass, Repair};
 use crate::nodes::schedule::{Cluster, Halt, Kind, NewPartition, Quirk, Schedule, Step};
@@ -17,6 +17,10 @@ use crate::nodes::world::World;
 use crate::{broker_id, from_environment, name, scaled};
 
 const COMBINED: Kind = Kind::MAIN[2];
+
+fn cluster(kind: Kind, nodes: usize) -> Cluster {
+    Cluster { settings: TAKES_OUT, ..family::cluster(kind, nodes) }
+}
 
 /// A healthy cluster under load. With ZooKeeper the other nodes learn of that load only after a minute.
 fn busy(cluster: &Cluster, seed: u64) -> World {
@@ -80,7 +84,7 @@ fn schedules() {
     let mut returns = Vec::new();
     for seed in first..first + number {
         let Schedule { cluster, steps } = with_further_faults(seed);
-        let mut world = World::started(&cluster, seed);
+        let mut world = World::started(&Cluster { settings: TAKES_OUT, ..cluster }, seed);
         world.go(&steps);
         returns.extend(world.hosts.into_iter().flat_map(|it| it.removal.returns));
     }
@@ -310,7 +314,10 @@ fn stops_for_a_slow_disk_leave_the_budget_for_a_stalled_one() {
 
 #[test]
 fn a_stalled_broker_is_fenced_and_keeps_running() {
-    let patient = edited_clusters(3, |cluster| Cluster { settings: "watchdog.stalled_after = '20s'", ..cluster });
+    let patient = edited_clusters(3, |cluster| Cluster {
+        settings: "watchdog.stalled_after = '20s'\nactions.take-out = 'act'",
+        ..cluster
+    });
     for mut world in clusters(3).chain(patient) {
         world.go(&[Disk(0, Stalled), Pass(2 * MIN)]);
         let is_fenced = !world.image().expect("metadata").is_alive(broker_id(0));
@@ -441,5 +448,18 @@ fn a_broker_stays_if_its_disk_heals_just_as_the_need_for_it_ends() {
         });
         world.go(&[Disk(0, Sound), Pass(MIN)]);
         assert_eq!(removals(&world), 0, "{world}");
+    }
+}
+
+#[test]
+fn by_default_the_broker_stays_and_the_node_names_its_disk_and_the_command() {
+    for mut world in edited_clusters(3, |cluster| Cluster { settings: "", ..cluster }) {
+        world.go(&[Disk(0, Slow), Pass(MIN)]);
+        assert!(world.hosts[0].removal.out_since.is_none(), "{world}");
+        let reasons = format!(
+            "{:?}",
+            world.view(0).expect("a supervisor").waiting_for.iter().map(|it| it.reason.to_string()).collect::<Vec<_>>()
+        );
+        assert!(reasons.contains("disk") && reasons.contains("can-reboot && kafka-node stop"), "{reasons}: {world}");
     }
 }

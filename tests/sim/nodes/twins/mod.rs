@@ -23,16 +23,6 @@ use super::reach::Ending;
 use super::schedule::Step;
 use super::world::World;
 
-/// Where kafka-node is known to be worse than its twin: the family, and the action that the twin lacks. Each is
-/// a fault, and its correction removes it here.
-const LOSING: &[(&str, &str)] = &[
-    // The price of a take-out in `docs/reference/watchdog.md`: a second fault meets two replicas, not three.
-    ("slow-disk", "all"),
-    ("slow-disk", "take-out"),
-    ("all-at-once", "all"),
-    ("all-at-once", "take-out"),
-];
-
 /// The time in which a cluster that has just healed takes the records that have waited.
 const DRAIN: Time = 20 * SEC;
 
@@ -106,7 +96,7 @@ fn compare_usual_seeds(families: &[usize], by_action: bool) -> Comparisons {
     comparisons
 }
 
-/// The rows that lose, as in [`LOSING`].
+/// The rows that lose: the family, the action that the twin lacks, and in what.
 fn losing(comparisons: &Comparisons) -> Vec<(&'static str, &'static str, String)> {
     let rows = comparisons
         .iter()
@@ -119,7 +109,7 @@ fn name_of(action: Option<Automatic>) -> &'static str {
 }
 
 #[test]
-fn the_families_that_lose_against_their_twin_are_the_known_ones() {
+fn no_family_loses_against_its_twin() {
     let seconds = from_environment("KAFKA_NODE_SIM_TWINS");
     let is_thorough = seconds.is_some() || percent() >= 100;
     let chosen = std::env::var("KAFKA_NODE_SIM_FAMILY").ok();
@@ -132,18 +122,15 @@ fn the_families_that_lose_against_their_twin_are_the_known_ones() {
         println!("{}", table::render(&comparisons));
         // Fewer pairs than the test has can lose by luck.
         comparisons.retain(|(index, _), it| seconds > 0 && it.pairs >= FAMILIES[*index].seeds);
-        expect_only_known_defeats(&comparisons);
+        expect_no_defeat(&comparisons);
         return;
     }
     let comparisons = compare_usual_seeds(&families, is_thorough);
     println!("{}", table::render(&comparisons));
-    expect_only_known_defeats(&comparisons);
-    assert!(chosen.is_some() || !losing(&comparisons).is_empty(), "no row loses any more: empty LOSING");
+    expect_no_defeat(&comparisons);
 }
 
-/// Each change of a node's timing changes the schedules, so a known row need not lose every time.
-fn expect_only_known_defeats(comparisons: &Comparisons) {
-    let mut new = losing(comparisons);
-    new.retain(|(family, action, _)| !LOSING.contains(&(family, action)));
-    assert!(new.is_empty(), "these lose, and are not known to: {new:#?}");
+fn expect_no_defeat(comparisons: &Comparisons) {
+    let rows = losing(comparisons);
+    assert!(rows.is_empty(), "these lose: {rows:#?}");
 }

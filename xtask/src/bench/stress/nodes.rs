@@ -221,6 +221,8 @@ impl<'a> Nodes<'a> {
             r#"{nodes}{quorum}
 [java]
 home = "{java}"
+[actions]
+take-out = "act"
 [reboot]
 settle = "5s"
 [paths]

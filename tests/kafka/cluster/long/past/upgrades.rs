@@ -14,7 +14,7 @@ impl Tour {
                 self.run(command, "");
             }
         });
-        let said = self.run(&format!("upgrade --to {} --yes --soak 0", to.0), "the upgrade is done");
+        let said = self.run(&format!("upgrade --to {} --yes --soak 0 --retry", to.0), "the upgrade is done");
         self.follow_advice_and_restart(&said, to);
     }
 
