@@ -11,15 +11,10 @@ use std::path::Path;
 use crate::config::{
     CONTROLLER_MECHANISM, CONTROLLERS, Config, ControllerListener, DEFAULT_PROTOCOLS, Node, QuorumKind,
 };
-use crate::model::{GIB, Role, Version};
+use crate::model::{Role, Version};
 
 use super::properties::{Properties, escape_value};
-use super::{MIGRATION_KEY, RenderedFile, features};
-
-/// The heap that a broker gets on a node with 8 GB. A full garbage collection of a larger one may take more than 5 s.
-const SMALL_HEAP: u64 = 2 * GIB;
-pub(super) const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
-pub(super) const HEARTBEAT_MS: u64 = 500;
+use super::{MIGRATION_KEY, RenderedFile, failover, features};
 
 /// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it. `broker_heap` is the heap of
 /// the brokers, if this node knows it. `release` is the version of the controller's Kafka.
@@ -57,7 +52,7 @@ pub(super) fn properties(
         "the smaller of 3 and the number of brokers ({brokers}), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
-    session_timeout(&mut file, config, broker_heap);
+    failover::session_timeout(&mut file, config, broker_heap);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";
@@ -101,17 +96,6 @@ pub(super) fn combine(file: &mut Properties, config: &Config, release: Option<&s
     file.append("listeners", &bound, "then the controller's, from [controller] port and bind");
     if let Some(advertised) = advertised {
         file.append("advertised.listeners", &advertised, "then the controller's, with this node's address");
-    }
-}
-
-/// The short session needs the frequent heartbeat, so it gives way to a slower one on any broker.
-pub(super) fn session_timeout(file: &mut Properties, config: &Config, broker_heap: Option<u64>) {
-    let brokers = config.nodes_with(Role::Kafka).flat_map(|node| &node.properties);
-    let mut heartbeats = brokers.filter(|property| property.key == HEARTBEAT);
-    let are_frequent = heartbeats.all(|it| it.value.trim().parse().is_ok_and(|millis: u64| millis <= HEARTBEAT_MS));
-    if are_frequent && broker_heap.is_some_and(|heap| heap <= SMALL_HEAP) {
-        let why = "instead of the default 9000, because brokers with a heap of at most 2 GB have short pauses: the partitions of a failed machine get new leaders only after this timeout; in Kafka 4 a restarted broker must also wait for this timeout before it can register";
-        file.set_default("broker.session.timeout.ms", "5000", why);
     }
 }
 

@@ -11,13 +11,15 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, log_times, memory, oauth, shutdown};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, failover, log_times, memory, oauth, shutdown};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
 const REPLICAS: usize = 3;
 /// In-sync replicas that must have a transaction's state before Kafka acknowledges it.
 const MIN_IN_SYNC: usize = 2;
+
+const SHUTDOWN_RETRIES: &str = "controlled.shutdown.max.retries";
 
 /// Kafka's default of `reserved.broker.max.id`.
 const HIGHEST_PLAIN_ID: i32 = 1000;
@@ -38,6 +40,8 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     let kraft = config.uses_controllers();
     let mut file = Properties::default();
     match config.kind {
+        // An operator who sets the number of attempts counts on Kafka's pause between them.
+        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) if node.passes(SHUTDOWN_RETRIES) => {}
         ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {
             let why = "instead of the default 5000: when all nodes stop, the last brokers cannot move their partition leaders to another broker, and retry \
                        three times with this pause";
@@ -77,13 +81,11 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     }
     let log_dirs = config.kafka.log_dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>();
     file.own("log.dirs", log_dirs.join(","), "[kafka] log_dirs");
-    replication(
-        &mut file,
-        config,
-        kraft && install.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0)),
-    );
+    let is_kafka_4 = install.kafka.as_deref().and_then(|it| Version::of(it).line()) >= Some((4, 0));
+    replication(&mut file, config, kraft && is_kafka_4);
     let why = "the cores divided by the log directories: log recovery after a crash takes a third less time than with the default 1";
-    let threads = (cores as usize).div_ceil(log_dirs.len().max(1));
+    let of_kafka = if is_kafka_4 { 2 } else { 1 };
+    let threads = (cores as usize).div_ceil(log_dirs.len().max(1)).max(of_kafka);
     file.set_default("num.recovery.threads.per.data.dir", threads.to_string(), why);
     let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, which delays acks=all writes";
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
@@ -97,7 +99,7 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
         file.set_default(inter_broker::KEY, protocol, why);
     }
     if node.is_combined() {
-        controller::session_timeout(&mut file, config, memory::broker_heap(config, memory));
+        failover::session_timeout(&mut file, config, memory::broker_heap(config, memory));
     }
     oauth::check_signatures(&mut file, config, facts);
     for property in &node.properties {
@@ -135,18 +137,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);
     shutdown::set_default(file);
-    let why = "instead of the default 2000: if the active controller's machine fails, each broker must find the new active controller within \
-               broker.session.timeout.ms, or it is fenced";
-    // Before Kafka 4.1 the limit was half of the session timeout (`BrokerServer.scala`).
-    let limit = "since Kafka 4.1 this setting also limits the time for a broker's registration: increase it if an fsync on a controller takes longer than this";
-    file.set_default(controller::HEARTBEAT, controller::HEARTBEAT_MS.to_string(), format!("{why}; {limit}"));
-    // A voter notices a failed leader by its fetch timeout, and its votes need time for an fsync.
-    if !config.this_node().is_combined() {
-        file.set_default("controller.quorum.request.timeout.ms", "1000", why);
-    }
-    let why = "instead of the default 30000: if a controller's machine fails, partition leaders wait this long for that controller's response, which delays writes. Requests that take longer are repeated, so a client that creates very many partitions at once may receive \
-               TopicExistsException";
-    file.set_default("controller.socket.timeout.ms", "2000", why);
+    failover::of_broker(file, config);
 }
 
 /// Replicas of new topics and of Kafka's own topics; never more than there are brokers, because Kafka could not create

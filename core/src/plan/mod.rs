@@ -10,6 +10,7 @@ mod describe;
 pub mod diff;
 pub mod dynamic;
 pub mod environment_file;
+mod failover;
 pub mod features;
 pub mod firewall;
 pub mod inter_broker;

@@ -34,6 +34,10 @@ pub(super) fn properties(config: &Config) -> Properties {
         TICK_MILLIS.to_string(),
         "length of a tick in milliseconds, the unit of initLimit and syncLimit",
     );
+    if !node.member_properties.iter().any(|it| it.key == "tickTime") && asks_for_long_session(config) {
+        let why = "as with ZooKeeper's own tickTime: the shorter tick must not cut zookeeper.session.timeout.ms of the brokers";
+        file.set_default("maxSessionTimeout", "60000", why);
+    }
     file.set_default(
         "initLimit",
         INIT_TICKS.to_string(),
@@ -69,4 +73,11 @@ pub(super) fn properties(config: &Config) -> Properties {
         file.pass_through(&property.key, &property.value, &property.place);
     }
     file
+}
+
+/// Whether a broker wants a longer session than the 20 ticks that ZooKeeper grants by default.
+fn asks_for_long_session(config: &Config) -> bool {
+    let of_brokers = config.nodes_with(Role::Kafka).flat_map(|node| &node.properties);
+    let mut sessions = of_brokers.filter(|property| property.key == "zookeeper.session.timeout.ms");
+    sessions.any(|it| it.value.trim().parse().is_ok_and(|millis: u32| millis > 20 * TICK_MILLIS))
 }

@@ -57,3 +57,32 @@ fn all_log_directories_together_get_about_one_recovery_thread_for_each_core() {
         assert_eq!(found.as_deref(), Some(threads));
     }
 }
+
+#[test]
+fn the_short_timeouts_need_a_controller_that_can_take_over_soon() {
+    let short = |text: &str| {
+        let of_broker = ["controller.socket.timeout.ms", "controller.quorum.request.timeout.ms"];
+        let [socket, request] = of_broker.map(|key| value(text, machine(8, 2), Role::Kafka, key).is_some());
+        [socket, request, value(text, machine(8, 2), Role::Controller, SESSION).is_some()]
+    };
+    assert_eq!(short(KRAFT), [true; 3]);
+    assert_eq!(
+        short(&format!("controller.properties.'controller.quorum.fetch.timeout.ms' = 9000\n{KRAFT}")),
+        [false; 3]
+    );
+    let only_broker =
+        |text: String, id| text.replacen(&format!("\nid = {id}\n"), &format!("\nid = {id}\nroles = ['kafka']\n"), 1);
+    assert_eq!(short(&[2, 3].into_iter().fold(KRAFT.to_owned(), only_broker)), [false, false, true]);
+}
+
+#[test]
+fn defaults_with_zookeeper_do_not_shorten_the_times_of_an_operator() {
+    let beside = |property: &str, role, key| {
+        value(&format!("kafka.properties = {{ {property} }}\n{THREE_NODES}"), machine(8, 2), role, key)
+    };
+    let longest =
+        |millis| beside(&format!("'zookeeper.session.timeout.ms' = {millis}"), Role::ZooKeeper, "maxSessionTimeout");
+    assert_eq!([40_000, 60_000].map(longest), [None, Some("60000".to_owned())]);
+    let pause = |property| beside(property, Role::Kafka, "controlled.shutdown.retry.backoff.ms");
+    assert_eq!(["", "'controlled.shutdown.max.retries' = 10"].map(pause), [Some("1000".to_owned()), None]);
+}
