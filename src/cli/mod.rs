@@ -44,6 +44,7 @@ mod setup_unit;
 mod status;
 mod stop;
 mod support;
+mod sweep;
 mod takeover;
 mod timeline;
 mod trial;
@@ -397,7 +398,7 @@ Exit codes:
     #[command(after_help = "\
 Exit codes:
   0   done, or nothing to do; with --detach or status also: in progress
-  1   refused, or the change stopped or was aborted
+  1   refused; the change stopped or was aborted; or a dynamic setting overrides the file
   2   no terminal to ask for confirmation, and no --yes
   69  the cluster does not respond
   75  interrupted, and the change continues; or paused;
@@ -623,7 +624,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::WriteBack => child::write_back(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => match former::for_stop(&line.source.resolve(), &line.source.tag()) {
-            Ok(config) => stop::sweep(&config, now),
+            Ok(config) => sweep::sweep(&config, now),
             Err(errors) => fail(Exit::BadConfig, &errors.to_string()),
         },
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),

@@ -1,11 +1,8 @@
 //! `kafka-node stop`: stops this node, or with `--cluster` all nodes, until an operator starts them again.
-//! `kafka-node sweep`, which the unit runs as ExecStopPost=, stops the JVMs that a supervisor has left.
 //!
-//! `stop` sends a request to the supervisor instead of a signal, so that the journal names who requested it. `sweep`
-//! stops only processes that a supervisor of this node has recorded.
+//! `stop` sends a request to the supervisor instead of a signal, so that the journal names who requested it.
 //!
-//! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock; stops processes through
-//! `jvm::sweep`.
+//! Effects: queries the supervisor, or writes to ZooKeeper; the terminal and the clock.
 
 use std::time::Duration;
 
@@ -19,20 +16,16 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Gate;
 use crate::config::{Config, Node};
-use crate::jvm;
 use crate::machine::deadline::{Deadline, poll, poll_forever};
-use crate::machine::node_lock::was_locked;
 use crate::machine::proc::is_running;
-use crate::machine::reboot::ask_going_down;
-use crate::machine::{NodeLock, stop_was_intended};
-use crate::model::{Presence, Priority, SystemOutcome};
+use crate::model::Presence;
 use crate::report::ask::{self, ControlError};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 
 use super::can_reboot::{causes, denial_lines};
 use super::common::{
-    block_on, confirm, fail, interrupted, is_interactive, log_change, print, print_or_log, user_and_node, with_store,
+    block_on, confirm, fail, interrupted, is_interactive, log_change, print, user_and_node, with_store,
 };
 use super::key::require_key;
 use super::status::describe_control_error;
@@ -247,41 +240,4 @@ async fn withdraw(config: &Config, store: &Store) -> Exit {
         }
     }
     Exit::Yes
-}
-
-pub(super) fn sweep(config: &Config, now: bool) -> Exit {
-    let state_dir = &config.paths.state_dir;
-    // As root this command would create the file of the lock, which the service could then not open.
-    if !was_locked(state_dir) && jvm::RunFile::read(state_dir).is_ok_and(|file| file.runs.is_empty()) {
-        print_or_log(Priority::Info, "nothing to stop: kafka-node never ran here");
-        return Exit::Yes;
-    }
-    // Keep the lock until the end, so that no supervisor starts meanwhile.
-    let _lock = match NodeLock::acquire(state_dir) {
-        Ok(lock) => lock,
-        Err(error) => {
-            let exit = if error.is_already_running() { Exit::TryLater } else { Exit::No };
-            return fail(exit, &error.to_string());
-        }
-    };
-    // A supervisor that hung could not record that the machine goes down.
-    if !now && !stop_was_intended(state_dir) && !matches!(ask_going_down(), SystemOutcome::GoingDown { .. }) {
-        let text = "kafka-node has exited, but no stop was requested, so the services of this node keep running; to stop them: kafka-node sweep --now";
-        print_or_log(Priority::Info, text);
-        return Exit::Yes;
-    }
-    block_on(async {
-        if let Err(warning) = jvm::orphan_leaders::move_leaders(config).await {
-            print_or_log(Priority::Info, &warning);
-        }
-        let swept = jvm::sweep(state_dir, config.stop.grace).await;
-        let report = swept.to_string();
-        let priority = if swept.is_clean() { Priority::Info } else { Priority::Error };
-        print_or_log(priority, if report.is_empty() { "nothing to stop" } else { &report });
-        match (swept.supervisor, swept.is_clean()) {
-            (Some(_), _) => Exit::TryLater,
-            (None, true) => Exit::Yes,
-            (None, false) => Exit::No,
-        }
-    })
 }

@@ -18,6 +18,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -77,6 +78,12 @@ pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
+}
+
+/// How long ago [`mark_stop`] was called; zero if that is unknown.
+pub(crate) fn time_since_stop(state_dir: &Path) -> Duration {
+    let marked = fs::metadata(state_dir.join(STOP_FLAG)).and_then(|flag| flag.modified());
+    marked.ok().and_then(|time| time.elapsed().ok()).unwrap_or_default()
 }
 
 /// Whether the last supervisor was asked to stop.

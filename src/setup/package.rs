@@ -21,7 +21,7 @@ const PROGRAMS: [&str; 2] = ["/usr/bin/kafka-node", "/usr/local/bin/kafka-node"]
 const WRITTEN: &str = "# Written by kafka-node setup, which replaces this file when the program changes.\n";
 /// The files without which a node does not work well; the unit is first.
 const ESSENTIAL: [&str; 4] = [FILES[0].0, FILES[1].0, FILES[2].0, FILES[3].0];
-const FILES: [(&str, &str); 15] = [
+const FILES: [(&str, &str); 16] = [
     ("systemd/system/kafka-node.service", include_str!("../../units/kafka-node.service")),
     ("tmpfiles.d/kafka-node.conf", include_str!("../../units/kafka-node.tmpfiles")),
     ("sysctl.d/00-kafka-node.conf", include_str!("../../config/kafka-node-maps.sysctl")),
@@ -35,6 +35,7 @@ const FILES: [(&str, &str); 15] = [
     ("systemd/system/kafka-node-reload.service", include_str!("../../units/kafka-node-reload.service")),
     ("systemd/system/kafka-node-reload.path", include_str!("../../units/kafka-node-reload.path")),
     ("systemd/system/kafka-node-directories.service", include_str!("../../units/kafka-node-directories.service")),
+    ("systemd/system/kafka-node-sweep.service", include_str!("../../units/kafka-node-sweep.service")),
     ("systemd/system/kafka-node-setup.socket", include_str!("../../units/kafka-node-setup.socket")),
     ("systemd/system/kafka-node-setup@.service", include_str!("../../units/kafka-node-setup@.service")),
 ];

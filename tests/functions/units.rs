@@ -6,11 +6,12 @@ use std::path::Path;
 /// The part of the service's unit that only later versions of systemd read.
 const LATER: &str = "systemd-231.conf";
 /// The units in addition to that of the service.
-const BESIDE: [&str; 10] = [
+const BESIDE: [&str; 11] = [
     "kafka-node-reboot.service",
     "kafka-node-reboot.path",
     "kafka-node-reboot.timer",
     "kafka-node-directories.service",
+    "kafka-node-sweep.service",
     "kafka-node-backup.service",
     "kafka-node-backup.timer",
     "kafka-node-setup.socket",
@@ -69,6 +70,8 @@ const KNOWN_TO_219: &[Allowed] = &[
     service("ExecStartPre", 0, "the same as ExecStart"),
     service("ExecStart", 0, "without a prefix, or with -"),
     service("ExecReload", 0, "with $MAINPID"),
+    service("RemainAfterExit", 0, "a unit without a process stays active, so that a shutdown stops it"),
+    service("ExecStop", 0, "runs only for a unit that has started"),
     service("ExecStopPost", 0, "runs after a crash too; the sweep has a mark of its own of an intended stop"),
     service("EnvironmentFile", 0, "with the prefix -"),
     service("User", 0, "by name"),
@@ -320,6 +323,24 @@ fn root_creates_the_directories_before_each_start_and_after_the_users_are_known(
     assert_eq!(of("ExecStart").as_deref(), Some("-/usr/bin/kafka-node setup-directories"));
     assert!(of("After").is_some_and(|units| units.contains("nss-user-lookup.target")));
     assert_eq!([of("RemainAfterExit"), of("User"), of("StartLimitInterval")], [None, None, Some("0".to_owned())]);
+}
+
+#[test]
+fn a_shutdown_sweeps_after_the_service_and_before_its_disks_and_network() {
+    let unit = "kafka-node-sweep.service";
+    assert!(names("Wants", unit) && names("After", unit));
+    let of =
+        |name: &str| Vec::from_iter(directives_of(unit).into_iter().filter(|it| it.name == name).map(|it| it.value));
+    assert_eq!(
+        [of("ExecStop"), of("User"), of("TimeoutStopSec")],
+        ["ExecStopPost", "User", "TimeoutStopSec"].map(|it| [value_of(it)])
+    );
+    assert_eq!(of("RemainAfterExit"), ["yes"]);
+    assert!(
+        ["network-online.target", "data.mount", "dbus.service", "sshd.service"]
+            .iter()
+            .all(|it| of("After").concat().contains(it))
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 /// The maximum exposure that `systemd-analyze security` may report. Kafka's stock units have 9.2, and this unit without
 /// its hardening has 6.3.
 const MOST_EXPOSURE: f64 = 3.5;
-const UNITS: [&str; 11] = [
+const UNITS: [&str; 12] = [
     "kafka-node.service",
     "kafka-node-reboot.service",
     "kafka-node-reboot.path",
@@ -17,6 +17,7 @@ const UNITS: [&str; 11] = [
     "kafka-node-backup.service",
     "kafka-node-backup.timer",
     "kafka-node-directories.service",
+    "kafka-node-sweep.service",
     "kafka-node-reload.path",
     "kafka-node-reload.service",
     "kafka-node-setup.socket",

@@ -6,8 +6,8 @@ program() { readlink "/proc/$1/exe" 2>/dev/null || :; }
 pid=$(systemctl show --property=MainPID $unit 2>/dev/null) || :
 pid=${pid#MainPID=}
 [ "${pid:-0}" -gt 0 ] 2>/dev/null || exit 0
-# A node that an older package has started runs without this unit.
-timeout 60 systemctl --no-block start kafka-node-setup.socket >/dev/null 2>&1 || :
+# A node that an older package has started runs without these units.
+timeout 60 systemctl --no-block start kafka-node-sweep.service kafka-node-setup.socket >/dev/null 2>&1 || :
 case $(systemctl is-active $unit 2>/dev/null) in
 active | reloading)
     # The same for this one.

@@ -7,7 +7,7 @@ active | activating | deactivating | reloading)
     exit 1
     ;;
 esac
-stop kafka-node-backup.timer kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path kafka-node-setup.socket >/dev/null 2>&1 || :
+stop kafka-node-backup.timer kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path kafka-node-setup.socket kafka-node-sweep.service >/dev/null 2>&1 || :
 # If a zone or a rule names an unknown service, firewalld drops its whole configuration at its next start. So the
 # definition of such a service stays. This needs no running firewalld, and changes no rule.
 for service in kafka zookeeper; do

@@ -241,7 +241,9 @@ const MOST_BEHIND: u32 = 1_000;
 /// nodes the answer is always yes: the person who gave the order has decided. That ends when a node has started again.
 /// The answer is also yes if all machines are powering off, for example in a power cut: then no other node needs this one.
 pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
-    if let Some(order) = view.cluster_stop.as_ref().filter(|_| !view.is_cluster_stop_over) {
+    if let Some(order) = &view.cluster_stop
+        && !view.is_cluster_stop_over
+    {
         return Verdict { denials: vec![], remarks: vec![SafetyRemark::ClusterStop { text: order.clone() }] };
     }
     let nodes: Vec<&NodeSeen> = view.nodes.iter().filter(|other| other.node != policy.node).collect();

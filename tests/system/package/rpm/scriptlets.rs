@@ -130,7 +130,7 @@ fn an_upgrade_reloads_and_never_stops_restarts_or_kills() {
             let verb = line.trim().trim_start_matches("timeout 60 ").split_whitespace().nth(1).unwrap_or_default();
             let harmless = ["daemon-reload", "show", "is-active", "reload", "--version"].contains(&verb)
                 || line.ends_with("systemctl start kafka-node-reload.path")
-                || line.ends_with("systemctl --no-block start kafka-node-setup.socket")
+                || line.ends_with("systemctl --no-block start kafka-node-sweep.service kafka-node-setup.socket")
                 || line.trim() == "systemctl kill --kill-who=main --signal=HUP kafka-node.service";
             assert!(harmless || line.contains("|"), "{}: {line}", case.name);
         }
