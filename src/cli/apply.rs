@@ -29,8 +29,8 @@ use crate::config::Config;
 use crate::diagnosis::overrides::{self, Overridden};
 use crate::machine::chosen_logins;
 use crate::membership::placement::Job;
-use crate::model::ObjectionCode::ScramSuperUser;
 use crate::model::ObjectionCode::{BrokerUnknown, Irreversible, JobUnfinished, OldPortsInUse};
+use crate::model::ObjectionCode::{ScramSuperUser, SettingOverridden};
 use crate::model::{Objection, Role, parse_size, size};
 use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
@@ -399,7 +399,7 @@ async fn begin(
             Start::Overtaken => tell("another kafka-node apply was faster"),
         }
     };
-    let exit = match change.filter(|_| !start.dry_run) {
+    let mut exit = match change.filter(|_| !start.dry_run) {
         Some((id, joined)) if !start.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
             let screen = if start.json { Screen::silent() } else { Screen::new() };
             let exit = follow(config, command.documents, Some(&id), start.yes && joined.is_some(), screen).await;
@@ -426,6 +426,15 @@ async fn begin(
             Exit::Yes
         }
     };
+    let is_done = exit == Exit::Yes && !start.dry_run && (!start.detach || planned.stages.is_empty());
+    if let Some(reservation) = overridden.reservation().filter(|_| overridden.is_certain()) {
+        if is_done {
+            refusals.push(SettingOverridden.because(reservation));
+            exit = Exit::No;
+        } else if start.dry_run {
+            tell("note: apply would exit with 1, because dynamic settings override the configuration");
+        }
+    }
     let Planned { stages, mut notes, irreversible, .. } = planned;
     notes.extend(overridden.unknown());
     let overridden = overridden.properties;

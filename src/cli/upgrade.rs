@@ -19,14 +19,14 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError, Trust};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::{ObjectionCode, systemd_span};
+use crate::model::systemd_span;
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;
 use crate::upgrade::work::command::{Begun, Command, Operator, read};
 use crate::upgrade::work::features::for_way_back;
 use crate::upgrade::work::planning::Request;
+use crate::workflow::CommandError;
 use crate::workflow::setup::SetupPlan;
-use crate::workflow::{CommandError, exclusion};
 
 use super::common::{confirm, fail, interrupted, log_change, now, print, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
@@ -85,7 +85,7 @@ pub(super) struct UpgradeArgs {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     yes: bool,
-    /// With --yes: continue an upgrade that an operator has aborted
+    /// With --yes: repeat an upgrade that an operator has aborted or undone
     #[arg(long, requires = "to")]
     retry: bool,
     /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
@@ -154,22 +154,23 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             Some(UpgradeVerb::Reset(ref args)) => return reset(config, store, Resettable::Upgrade, args).await,
             Some(UpgradeVerb::Pause) => Order::Pause,
             Some(UpgradeVerb::Abort) => Order::Abort,
-            Some(UpgradeVerb::Resume { yes }) => match confirm_final_step(store, yes).await {
-                Ok(agrees) => Order::Resume { agrees },
-                Err(exit) => return exit,
-            },
+            Some(UpgradeVerb::Resume { yes }) => {
+                let agrees = match confirm_final_step(store, yes).await {
+                    Ok(agrees) => agrees,
+                    Err(exit) => return exit,
+                };
+                if let Err(error) = command.end_rest::<ApplyDoc>().await {
+                    return terminal.fail(error);
+                }
+                Order::Resume { agrees }
+            }
             None if !begins => return status(config, store, args.json).await,
             None => {
                 if let Err(error) = require_key(config, store).await {
                     return terminal.fail(error);
                 }
-                if let Err(error) = exclusion::check::<ApplyDoc>(store).await {
+                if let Err(error) = command.check_no_other_work::<ApplyDoc>().await {
                     return terminal.fail(error);
-                }
-                if let Some(node) = config.nodes.iter().find(|node| node.leaves) {
-                    let help = "run kafka-node apply, then delete its [[node]]";
-                    let text = format!("cannot upgrade while {} leaves: {help}", node.name);
-                    return terminal.fail(ObjectionCode::NodeLeaves.because(text).into());
                 }
                 let consent =
                     Consent { dry_run: args.dry_run, yes: args.yes, allow_irreversible: args.allow_irreversible };

@@ -124,9 +124,14 @@ impl Overridden {
         (!nodes.is_empty()).then(|| format!("cannot determine whether a dynamic setting overrides the file on {nodes}"))
     }
 
+    /// Whether a stored value is known to differ from that of the file.
+    pub(crate) fn is_certain(&self) -> bool {
+        self.properties.iter().any(|it| it.differs)
+    }
+
     /// Why it cannot be said that all nodes run as the configuration says; `None` if they do.
     pub(crate) fn reservation(&self) -> Option<String> {
-        let is_certain = self.properties.iter().any(|it| it.differs);
+        let is_certain = self.is_certain();
         let named = self.properties.iter().filter(|it| it.differs == is_certain);
         let mut names = Vec::from_iter(named.map(|it| it.property.as_str()));
         names.sort_unstable();

@@ -14,8 +14,10 @@ use crate::config::{Config, Node};
 use crate::membership::placement::Job;
 use crate::model::ObjectionCode::{
     BrokerDown, ClusterUnavailable, JobUnfinished, NodeSilent, NodeTooOld, OtherCommand, RollInProgress, SetupFailed,
+    UpgradeInProgress,
 };
 use crate::model::{Objection, Presence};
+use crate::plan::inter_broker;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::setup::{SetupPlan, failures, with_old_node};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
@@ -185,6 +187,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     return Err(refused(job, vec![RollInProgress.because(text)]));
                 }
                 self.check_no_upgrade().await?;
+                self.check_way_back_stays(&planned).await?;
                 // Other files may replace a change at its planned pause, but not move that pause on to the next node.
                 let waiting = doc.change.as_ref().and_then(|last| last.flow.own_roll(roll.as_ref()));
                 if !retries && waiting.and_then(RollDoc::first_node_shown).is_some_and(|it| planned.passes_over(it)) {
@@ -266,6 +269,23 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             return Err(exclusion::excluded::<UpgradeDoc>());
         }
         exclusion::check::<UpgradeDoc>(self.documents).await
+    }
+
+    /// While an upgrade rests, no change may end its way back.
+    async fn check_way_back_stays(&self, planned: &Planned) -> Result<(), CommandError> {
+        let cause = if planned.stages.iter().any(|(stage, _)| *stage == Stage::DynamicQuorum) {
+            "a dynamic quorum"
+        } else if self.config.nodes.iter().any(|node| node.passes(inter_broker::KEY)) {
+            inter_broker::KEY
+        } else {
+            return Ok(());
+        };
+        let (doc, roll) = self.documents.read_with_roll::<UpgradeDoc>().await.map_err(CommandError::unavailable)?;
+        if doc.rests(roll.as_ref()) {
+            let text = format!("{cause} would end the way back from the upgrade: first run kafka-node upgrade resume");
+            return Err(refused(None, vec![UpgradeInProgress.because(text)]));
+        }
+        Ok(())
     }
 
     /// Returns when the nodes of `plan` have answered. If another command has replaced the question, they may have done

@@ -60,6 +60,7 @@ codes! {
     RoleRemoved: "role-removed",
     BrokerDown: "broker-down",
     Irreversible: "irreversible",
+    SettingOverridden: "setting-overridden",
 
     // The quorum.
     QuorumDown: "quorum-down",

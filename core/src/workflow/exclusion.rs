@@ -3,6 +3,9 @@
 //! New work is stored as tentative, and admitted only if the other document then shows no work. Of two that begin at
 //! the same time, at least one therefore sees the other. If the command dies in between, a worker decides.
 //!
+//! Work that rests excludes nothing. Its `resume` is stored first, and a worker then looks for other work before the next
+//! stage. So here too at least one sees the other.
+//!
 //! Effects: through `Documents`.
 
 use std::cell::RefCell;
@@ -74,9 +77,10 @@ pub(super) async fn admit<W: LongWork, Other: LongWork>(
     documents.edit(decide).await
 }
 
-async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool, DocumentError> {
+pub(super) async fn is_in_progress<W: LongWork>(documents: &impl Documents) -> Result<bool, DocumentError> {
     let (doc, roll) = documents.read_with_roll::<W>().await?;
-    Ok(doc.flow().is_some_and(|flow| !flow.is_over(roll.as_ref())))
+    let is_unfinished = doc.flow().is_some_and(|flow| !flow.is_over(roll.as_ref()));
+    Ok(is_unfinished && !doc.rests(roll.as_ref()))
 }
 
 pub fn excluded<Other: LongWork>() -> CommandError {

@@ -40,6 +40,14 @@ pub trait LongWork: Procedure {
     fn flow(&self) -> Option<&Workflow<Self::Stage>>;
     fn flow_mut(&mut self) -> Option<&mut Workflow<Self::Stage>>;
     fn task(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<WorkTask>;
+    /// Whether the work stands between two stages until a person continues it. Other work may begin meanwhile.
+    fn rests(&self, _roll: Option<&RollDoc>) -> bool {
+        false
+    }
+    /// Whether the work may have rested before its next stage, which then has to wait for other work.
+    fn may_have_rested(&self, _roll: Option<&RollDoc>) -> bool {
+        false
+    }
 
     fn question(&self) -> Option<Question<'_, Self::Answer>>;
     /// The document with this answer, if the question `id` is still open.

@@ -104,7 +104,12 @@ async fn shift<W: Worker, Other: LongWork>(
             outcome.has_advanced = true;
             continue;
         }
-        let turn = worker.round(doc, roll, &task, outcome).await;
+        let is_excluded = doc.may_have_rested(roll)
+            && exclusion::is_in_progress::<Other>(documents).await.map_err(|error| error.to_string())?;
+        let turn = match is_excluded {
+            true => Err(Other::in_progress().text),
+            false => worker.round(doc, roll, &task, outcome).await,
+        };
         let obstacle = match &turn {
             Ok(Turn::Obsolete) => break,
             Ok(Turn::Done | Turn::Hurries | Turn::Repeats(None) | Turn::HandsOver(None)) => None,

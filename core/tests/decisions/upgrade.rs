@@ -3,6 +3,7 @@
 
 mod choices;
 mod releases;
+mod rest;
 mod setup;
 
 use kafka_node_core::cluster::documents::procedure::Procedure;

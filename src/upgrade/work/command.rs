@@ -14,7 +14,9 @@ use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Objection;
-use crate::model::ObjectionCode::{ClusterUnavailable, Interrupted, NodeNotStopped, NodeSilent, NodeTooOld};
+use crate::model::ObjectionCode::{
+    ClusterUnavailable, Interrupted, NodeLeaves, NodeNotStopped, NodeSilent, NodeTooOld,
+};
 use crate::report::ask;
 use crate::upgrade::kraft::{proofs, secured};
 use crate::upgrade::settings::apply;
@@ -82,6 +84,39 @@ impl<O: Operator> Command<'_, O> {
         let current = order.check(&doc, roll.as_ref(), by)?;
         let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(Objection::from);
         orders::give(self.store, order, by, change).await
+    }
+
+    /// Prepares the `resume` of an upgrade that rests. Work of the kind `Other` must be over, and may have changed the
+    /// nodes.
+    pub async fn end_rest<Other: LongWork>(&self) -> Result<(), CommandError> {
+        let (doc, roll) = read(self.store).await.map_err(CommandError::unavailable)?;
+        let Some(resting) = doc.upgrade.filter(|upgrade| upgrade.rests(roll.as_ref())) else { return Ok(()) };
+        self.check_no_other_work::<Other>().await?;
+        // With ZooKeeper, the remaining stages also depend on each node's roles and security.
+        let has_same_nodes =
+            resting.has_nodes(&Vec::from_iter(self.config.nodes.iter().map(|node| node.name.as_str())));
+        if has_same_nodes && self.config.with_zookeeper().is_none() {
+            return Ok(());
+        }
+        let cluster = resting.to.migration.as_ref().filter(|_| self.config.with_zookeeper().is_some());
+        let question = Question { kafka: resting.to.kafka.clone(), cluster: cluster.map(|it| it.cluster.clone()) };
+        let nodes = resting.of_present_nodes(&self.ask_nodes(&question).await?)?.nodes;
+        let replace_nodes = |doc: &UpgradeDoc| {
+            let mut doc = doc.clone();
+            if let Some(stored) = doc.upgrade.as_mut().filter(|stored| stored.roll_id() == resting.roll_id()) {
+                stored.nodes.clone_from(&nodes);
+            }
+            Ok(doc)
+        };
+        self.store.edit(REQUEST_TIMEOUT, replace_nodes).await.map(drop).map_err(CommandError::unavailable)
+    }
+
+    /// Fails while work of the kind `Other` is in progress, or a node leaves.
+    pub async fn check_no_other_work<Other: LongWork>(&self) -> Result<(), CommandError> {
+        exclusion::check::<Other>(self.store).await?;
+        let Some(node) = self.config.nodes.iter().find(|node| node.leaves) else { return Ok(()) };
+        let help = "run kafka-node apply, then delete its [[node]]";
+        Err(NodeLeaves.because(format!("cannot upgrade while {} leaves: {help}", node.name)).into())
     }
 
     /// After an abort, waits until a node that has gone back keeps its former release, so that `apply` can follow at

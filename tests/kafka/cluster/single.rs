@@ -129,7 +129,7 @@ fn apply_restarts_only_the_jvm_that_differs() {
         assert_eq!(pids(&bed), before);
         let (is_done, said) = say(&bed, 1, &apply);
         let (plan, end) = said.split_once("the change is done").unwrap_or_default();
-        assert!(is_done && names_overrides(plan) && names_overrides(end), "{said}");
+        assert!(!is_done && names_overrides(plan) && names_overrides(end), "{said}");
         let after = pids(&bed);
         assert_eq!([before[0] != after[0], before[1] != after[1]], [role == Role::ZooKeeper, role == Role::Kafka]);
         let (is_unchanged, said) = say(&bed, 1, &["plan", "--diff"]);
@@ -137,7 +137,10 @@ fn apply_restarts_only_the_jvm_that_differs() {
         before = after;
     }
     let (is_done, said) = say(&bed, 1, &["apply"]);
-    assert!(is_done && said.contains("nothing to do") && !said.contains(IN_EFFECT) && names_overrides(&said), "{said}");
+    assert!(
+        !is_done && said.contains("nothing to do") && !said.contains(IN_EFFECT) && names_overrides(&said),
+        "{said}"
+    );
     let said = say(&bed, 1, &["check"]).1;
     assert!(names_overrides(&said), "{said}");
     for (_, options) in said.lines().filter_map(|line| line.split_once(": kafka-configs.sh ")) {

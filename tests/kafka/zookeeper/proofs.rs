@@ -92,6 +92,14 @@ async fn the_order_to_stop_waives_the_safety_check_only_until_a_node_has_started
 }
 
 #[tokio::test]
+async fn the_dry_run_of_a_rolling_reboot_names_a_node_that_would_only_report_it() {
+    let room = Room::new("reboot-reports").await;
+    let store = publishing(&room, NodeFacts { withholds_reboot: true, ..NodeFacts::default() }).await;
+    Machine::new(&room).check("roll reboot --dry-run", 1, &["ordered-reboot only reports on kafkanode2"]);
+    store.close().await;
+}
+
+#[tokio::test]
 async fn work_without_a_proof_is_paused_without_the_key_and_continues_only_after_its_adoption() {
     let room = Room::new("order-adopted").await;
     let machine = Machine::new(&room);

@@ -249,6 +249,14 @@ impl LongWork for UpgradeDoc {
         self.seen_by(node, roll)?.task
     }
 
+    fn rests(&self, roll: Option<&RollDoc>) -> bool {
+        self.upgrade.as_ref().is_some_and(|upgrade| upgrade.rests(roll))
+    }
+
+    fn may_have_rested(&self, roll: Option<&RollDoc>) -> bool {
+        self.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_before_finish(roll))
+    }
+
     fn question(&self) -> Option<Question<'_, CheckAnswer>> {
         let ReleaseCheck { id, kafka, cluster, sets_up, answers } = self.check.as_ref()?;
         Some(Question { id, subject: format!("{kafka} {cluster:?} {sets_up}"), answers })
@@ -379,7 +387,7 @@ impl Upgrade {
     pub fn latest_choice(&self) -> Option<&'static str> {
         let choices = [
             (self.pause_after_first.is_some(), "--pause-after-first"),
-            (self.finish == Finish::Operator, "--pause-before-finish"),
+            (self.finish == Finish::Operator, "the wait for upgrade resume"),
             (!self.skipped_features.is_empty(), "--skip-feature"),
             (
                 self.finish == Finish::Withheld || !self.reporting.is_empty(),

@@ -56,8 +56,12 @@ impl Upgrade {
     /// Whether a node that only reports holds this stage back. A protocol that the last node of the stage before has
     /// taken already must reach the other nodes too.
     fn can_withhold(&self, stage: usize) -> bool {
-        let has_begun = stage.checked_sub(1).and_then(|before| self.merged_stage(before)).is_some();
-        self.finish.is_timer() && self.is_finish(stage) && !has_begun
+        self.finish.is_timer() && self.is_finish(stage) && !self.has_begun_early(stage)
+    }
+
+    /// Whether the last node of the stage before enters this one with the same restart.
+    pub(super) fn has_begun_early(&self, stage: usize) -> bool {
+        stage.checked_sub(1).and_then(|before| self.merged_stage(before)).is_some()
     }
 
     /// Whether the next stage follows a soak time.

@@ -10,6 +10,7 @@ pub mod order;
 mod progress;
 pub mod refusal;
 pub mod release_check;
+mod rest;
 mod settings;
 pub mod stage;
 pub mod step;

@@ -23,6 +23,12 @@ pub enum Refusal {
     InProgress { to: String },
     #[error("an operator has aborted the upgrade to Kafka {to}\n  help: to continue it, add --retry")]
     Aborted { to: String },
+    #[error("an operator has gone back from Kafka {to}\n  help: to upgrade to it again, add --retry")]
+    Undone { to: String },
+    #[error(
+        "{node} runs Kafka {runs}, unlike the other nodes\n  help: run kafka-node upgrade abort, and then kafka-node upgrade --to {to}"
+    )]
+    NodeBehind { node: String, runs: String, to: String },
     #[error("no upgrade is in progress")]
     NotInProgress,
     #[error(
@@ -60,7 +66,8 @@ impl From<Refusal> for Objection {
             Refusal::NoEarlierRelease => ObjectionCode::NoEarlierRelease,
             Refusal::Unsuitable { .. } | Refusal::Obstacles { .. } => ObjectionCode::ReleaseUnsuitable,
             Refusal::InProgress { .. } => ObjectionCode::UpgradeInProgress,
-            Refusal::Aborted { .. } => ObjectionCode::ChangeAborted,
+            Refusal::Aborted { .. } | Refusal::Undone { .. } => ObjectionCode::ChangeAborted,
+            Refusal::NodeBehind { .. } => ObjectionCode::OrderImpossible,
             Refusal::NotInProgress => ObjectionCode::NothingInProgress,
             Refusal::StoppingControllers => ObjectionCode::ControllersStopping,
             Refusal::Roll(_) => ObjectionCode::OrderImpossible,

@@ -12,7 +12,7 @@ use crate::plan::features::{METADATA, UNREADABLE_OFFSETS, lower_than, may_change
 use crate::upgrade::kraft::secured;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::settings::{carry, judge};
-use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::document::{NodeProgress, Upgrade, UpgradeDoc};
 use crate::upgrade::stages::features::{FeatureChange, after_migration, changes, unskippable};
 use crate::upgrade::stages::finish::Finish;
 use crate::upgrade::stages::refusal::Refusal;
@@ -148,6 +148,14 @@ impl Request {
     fn continues<'a>(&self, known: &'a Known) -> Option<&'a Upgrade> {
         known.last.as_ref().filter(|last| last.state != RollState::Done && self.to.as_ref() == Some(&last.to.kafka))
     }
+
+    /// The requested release, if the last upgrade was the way back from it.
+    fn repeats_undone(&self, known: &Known) -> Option<&str> {
+        let (last, to) = (known.last.as_ref()?, self.to.as_deref()?);
+        let has_left_it = last.from.kafka == to && Version::of(&last.to.kafka) < Version::of(to);
+        let has_left_kraft = last.returns_to_zookeeper() && known.migrates_for(to);
+        (has_left_it || has_left_kraft).then_some(to)
+    }
 }
 
 impl Known {
@@ -202,6 +210,11 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     // Work that is still tentative was withdrawn by kafka-node.
     if let Some(aborted) = aborted.filter(|it| request.is_unattended && !it.is_tentative) {
         return Err(Refusal::Aborted { to: aborted.to.kafka.clone() }.into());
+    }
+    if request.is_unattended
+        && let Some(undone) = request.repeats_undone(known)
+    {
+        return Err(Refusal::Undone { to: undone.to_owned() }.into());
     }
     planned.upgrade.examined.clone_from(&request.examined);
     add_waits(&request, known, &mut planned);
@@ -420,6 +433,26 @@ fn same_way(answers: &[CheckAnswer]) -> Result<(), Refusal> {
     match answers.iter().find(|answer| answer.runs.phase().is_none()) {
         Some(lost) if most >= Some(MigrationPhase::Copying) => Err(Refusal::LostPhase { node: lost.node.clone() }),
         Some(_) | None => Ok(()),
+    }
+}
+
+impl Upgrade {
+    /// The upgrade of the nodes that have given these `answers` about its release.
+    pub fn of_present_nodes(&self, answers: &[CheckAnswer]) -> Result<Upgrade, Refusal> {
+        let to = self.to.kafka.clone();
+        let mut obstacles = obstacles(answers);
+        obstacles.extend(secured::disagreements(answers).into_iter().map(|text| MigrationUnsupported.because(text)));
+        refuse(&to, obstacles)?;
+        let mut nodes = Vec::new();
+        for CheckAnswer { node, runs, .. } in answers {
+            // No remaining stage would bring it to the release of the others.
+            if self.nodes.iter().all(|other| other.runs.kafka != runs.kafka) {
+                return Err(Refusal::NodeBehind { node: node.clone(), runs: runs.kafka.clone(), to });
+            }
+            let (node, runs) = (node.clone(), runs.clone());
+            nodes.push(NodeProgress { node, runs, prepared: true, link: None, is_settled: false });
+        }
+        Ok(Upgrade { nodes, ..self.clone() }.with_links(answers))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_node_core::cluster::documents::json;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::procedure::Procedure;
-use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::safety::verdict::{BrokerSeen, ClusterSnapshot};
 use kafka_node_core::model::{
     ActionMode, Awaited, BrokerId, Migration, MigrationPhase, NodeFacts, NodeName, Release, StepResult, WorkCommand,
@@ -414,4 +414,55 @@ fn brokers_that_meet_a_controller_before_3_9_restart_once_more_before_the_featur
     let after_an_abort = from("4.4.0", 20);
     assert_eq!((after_an_abort.stages.len(), after_an_abort.restarts.len()), (2, 1));
     assert_eq!([from("3.9.1", 20), from("4.4.0", 21)].map(|it| it.stages.len()), [2, 1]);
+}
+
+#[test]
+fn a_script_does_not_repeat_an_upgrade_that_was_undone() {
+    let release = |kafka: &str| Release { kafka: kafka.to_owned(), ..Release::default() };
+    let after = |from, to| {
+        let last = Upgrade::plan(release(to), vec![("n1".to_owned(), release(from))], false, 0);
+        Known { last: Some(last.in_state(RollState::Done)), ..cluster(CAN_WAIT) }
+    };
+    let script = Request { is_unattended: true, ..usual() };
+    assert!(started(&script, &after("4.4.0", "3.9.1")).is_err_and(|it| it.contains("--retry")));
+    assert!(started(&usual(), &after("4.4.0", "3.9.1")).is_ok());
+    assert!(started(&script, &after("3.8.0", "3.9.1")).is_ok());
+}
+
+/// The upgrade after all nodes have restarted with the new release.
+fn with_new_release(request: &Request) -> Upgrade {
+    let mut upgrade = started(request, &cluster(CAN_WAIT)).expect("a plan");
+    assert!(!upgrade.rests(None) && !upgrade.pause("ada").rests(None));
+    upgrade.nodes.iter_mut().for_each(|node| "4.4.0".clone_into(&mut node.runs.kafka));
+    upgrade.complete(None, "")
+}
+
+pub fn waiting_for_resume() -> Upgrade {
+    with_new_release(&Request { pause_before_finish: true, ..usual() })
+}
+
+#[test]
+fn an_upgrade_rests_only_while_a_person_has_to_begin_its_last_step() {
+    let waiting = waiting_for_resume();
+    assert!(waiting.rests(None) && waiting.resume(false).rests(None));
+    assert!(!waiting.resume(true).rests(None) && !waiting.abort("ada").rests(None));
+    let soaking = with_new_release(&usual());
+    assert!(!soaking.rests(None) && soaking.pause("ada").rests(None));
+}
+
+#[test]
+fn an_upgrade_continues_with_the_nodes_that_the_cluster_has_after_its_rest() {
+    let waiting = waiting_for_resume();
+    let answers = |kafka: &str| {
+        [("n2", "4.4.0"), ("n3", kafka)].map(|(node, kafka)| CheckAnswer {
+            node: node.to_owned(),
+            runs: Release { kafka: kafka.to_owned(), ..Release::default() },
+            ..CheckAnswer::default()
+        })
+    };
+    assert!(!waiting.has_nodes(&["n2", "n3"]) && !waiting.has_nodes(&["n2"]));
+    assert!(waiting.of_present_nodes(&answers("4.4.0")).is_ok_and(|it| it.has_nodes(&["n2", "n3"]) && it.rests(None)));
+    assert!(
+        waiting.of_present_nodes(&answers("3.9.1")).is_err_and(|it| it.to_string().contains("n3 runs Kafka 3.9.1"))
+    );
 }

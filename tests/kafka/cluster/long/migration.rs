@@ -69,7 +69,8 @@ fn a_cluster_with_zookeeper_becomes_one_without_it_and_returns_before_that() {
 
     // The second attempt starts with a new controller, takes the fast way and does not stop. Kafka raises the features
     // only if the controller runs 4.4 too.
-    let (done, said) = say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast"]);
+    let (done, said) =
+        say(&bed, 1, &["upgrade", "--to", "4.4.0", "--yes", "--soak", "0", "--through", "--fast", "--retry"]);
     assert!(done && said.contains("done: all nodes run Kafka 4.4.0"), "{said}\n{}", bed.story(1));
     assert_eq!(services(&bed), ["controller", "kafka"]);
     assert!(say(&bed, 1, &["verify"]).0, "{}", bed.story(1));

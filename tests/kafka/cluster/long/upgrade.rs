@@ -146,6 +146,15 @@ fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
     bed.start(1);
     assert_waits(&bed, "cannot be undone");
     assert!(!say(&bed, 1, &["upgrade", "resume"]).0, "a script needs --yes");
+    let edit = |text: &str| {
+        fs::write(bed.config().with_file_name("conf.d/edit.toml"), text).expect("a drop-in");
+        say(&bed, 1, &["apply", "--yes", "--allow-irreversible"])
+    };
+    let (is_applied, said) = edit("controller.quorum = 'dynamic'");
+    assert!(!is_applied && said.contains("would end the way back"), "{said}");
+    let (is_applied, said) = edit("kafka.properties.'num.io.threads' = 3");
+    assert!(is_applied && properties(&bed, 1).contains("num.io.threads=3") && broker(&bed, 1).contains(&new), "{said}");
+    assert_waits(&bed, "cannot be undone");
     assert_eq!(write_and_read("soak"), 21);
     bed.until_printed(1, "upgrade status", "way back: kafka-node upgrade --back");
     runtime.block_on(client().raise_features(&[("metadata.version", 25)], LIMIT)).expect("as kafka-features.sh");

@@ -111,7 +111,8 @@ pub fn upgrade_faults(bed: &Bed<'_>) -> Result<String> {
 }
 
 pub(super) fn begin(bed: &Bed<'_>, options: &[&str]) -> Result<()> {
-    let command = [&["kafka-node", "upgrade", "--yes", "--detach"], options].concat();
+    let retry: &[&str] = if options.contains(&"--to") { &["--retry"] } else { &[] };
+    let command = [&["kafka-node", "upgrade", "--yes", "--detach"], options, retry].concat();
     bed.node(1).command(&command).map(|_| ())
 }
 
