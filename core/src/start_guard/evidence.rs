@@ -84,6 +84,9 @@ pub struct Survey {
     /// See [`super::start::StartFacts::fresher`].
     #[serde(default)]
     pub fresher: BTreeSet<BrokerId>,
+    /// See [`super::start::StartFacts::lacking`].
+    #[serde(default)]
+    pub lacking: Vec<PartitionId>,
 }
 
 impl Survey {
@@ -112,6 +115,7 @@ impl Survey {
             tails: Vec::new(),
             unsearched: 0,
             fresher: BTreeSet::new(),
+            lacking: Vec::new(),
         }
     }
 
@@ -254,6 +258,10 @@ impl<S: Sources> Surveyor<'_, S> {
         } else if !own.holdings.has_partitions {
             // A broker that has never registered leaves its checkpoint files too.
             self.found.suspect(Suspicion::Blank);
+        }
+        if self.found.disks >= Suspicion::Blank {
+            let alone = own.expected.iter().flatten().filter(|it| it.replicas == [self.broker]).map(|it| it.id.clone());
+            self.found.lacking = alone.filter(|id| self.sources.condition(id, false) != Condition::Kept).collect();
         }
         if self.is_cut
             && let Some(expected) = &own.expected
@@ -434,6 +442,7 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     use super::*;
+    use crate::start_guard::memory::{Candidate, Memory, Verdict};
 
     const OWN: BrokerId = BrokerId(1);
     const LEADER: BrokerId = BrokerId(2);
@@ -462,7 +471,9 @@ mod tests {
                 suspicion,
                 has_dropped_directory: false,
                 expected: Some(
-                    self.partitions().map(|id| PartitionState { id, ..PartitionState::default() }).collect(),
+                    self.partitions()
+                        .map(|id| PartitionState { id, replicas: vec![OWN], ..PartitionState::default() })
+                        .collect(),
                 ),
                 is_cut: false,
                 holdings: Holdings::default(),
@@ -576,6 +587,20 @@ mod tests {
             (survey.tails.len(), survey.unsearched)
         };
         assert_eq!([found(false, 5), found(false, 60), found(true, 5)], [(1, 0), (0, 1), (0, 0)]);
+    }
+
+    #[test]
+    fn the_only_broker_reports_its_loss_without_a_quorum() {
+        let gone = |suspicion| {
+            let survey = Follower { replicas: 2, is_emptied: true, ..Follower::default() }.survey(suspicion, false);
+            let candidate = Candidate { broker: OWN, is_combined: true, is_only_broker: true, is_overridden: false };
+            match Memory::default().judge(candidate, survey, Moment::ZERO, Moment::ZERO) {
+                Verdict::Go(permit) => permit.aftermath.gone.len(),
+                other => panic!("{other:?}"),
+            }
+        };
+        // On whole disks, the topic was created in the last moment.
+        assert_eq!([Suspicion::Blank, Suspicion::None].map(gone), [2, 0]);
     }
 
     #[test]

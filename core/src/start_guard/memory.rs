@@ -154,6 +154,7 @@ impl Memory {
             waited_for: elapsed(self.first_check),
             was_ahead: survey.known.was_ahead(),
             fresher: survey.fresher,
+            lacking: survey.lacking,
             is_overridden: candidate.is_overridden,
         };
         let lost = if let ClusterView::Read(lost) = &facts.cluster { lost.as_slice() } else { &[] };

@@ -113,6 +113,8 @@ pub struct StartFacts {
     pub was_ahead: bool,
     /// The broker is behind after a power cut. These brokers may have more, and Kafka could still elect them instead.
     pub fresher: BTreeSet<BrokerId>,
+    /// The partitions that a suspect disk has lost, and that have no other replica by the broker's own copy of the metadata.
+    pub lacking: Vec<PartitionId>,
     /// The operator accepts the loss of records.
     pub is_overridden: bool,
 }
@@ -194,7 +196,8 @@ pub fn decide(facts: &StartFacts) -> Start {
         },
         _ if facts.was_ahead => return Start::Wait(Danger::OlderMetadata),
         _ if !is_suspect && is_behind && may_be_read_soon(facts) => Danger::BehindByOwnCopy(facts.fresher.clone()),
-        _ if !is_suspect => return Start::Go(Aftermath::default()),
+        // The only broker does not wait for a quorum, which may need its JVM.
+        _ if !is_suspect => return Start::Go(Aftermath { gone: facts.lacking.clone(), ..Aftermath::default() }),
         ClusterView::NoQuorum | ClusterView::Leaderless => Danger::NoQuorum,
         ClusterView::Unreadable { error, is_denied } => {
             let gives_up = match facts.disks {
@@ -329,6 +332,7 @@ mod tests {
             waited_for: Duration::ZERO,
             was_ahead: false,
             fresher: BTreeSet::new(),
+            lacking: Vec::new(),
             is_overridden: false,
         }
     }
