@@ -51,6 +51,7 @@ pub(super) fn find(
         .or_else(|| only(nodes, |node| is_own(&node.address)))
         .or_else(|| only(nodes, |node| has_own_label(node.name.as_str()) || has_own_label(&node.address)))
         .or_else(|| only(nodes, |node| address_of(node).is_some_and(|address| addresses.contains(&address))))
+        .or_else(|| only(nodes, |node| nodes.len() == 1 && is_loopback(&node.address)))
         .ok_or_else(|| {
             let has_addresses = nodes.iter().any(|node| address_of(node).is_some());
             let nor = if has_addresses { ", and its IP addresses do not identify one" } else { "" };
@@ -62,6 +63,11 @@ pub(super) fn find(
             error.is_of_machine = true;
             error
         })
+}
+
+/// A single node with such an address is this machine, whatever its host name has become.
+fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || ip(host).is_some_and(|address| address.is_loopback())
 }
 
 /// The IP address in `host`, which may have the brackets of IPv6.
@@ -94,6 +100,8 @@ mod tests {
             ("192.0.2.1", "192", None),
             ("a=2001:db8::1 b=2001:DB8:0::2", "x 2001:db8::2", Some(2)),
             ("a=127.0.0.1", "x 127.0.0.1", Some(1)),
+            ("vm-1=localhost", "vm-2", Some(1)),
+            ("a=localhost b=localhost", "x", None),
             ("a=127.0.0.1 b=127.0.0.2", "x 127.0.0.1", None),
         ] {
             let entry = |(node, id): (&str, i32)| {
