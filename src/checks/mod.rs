@@ -14,6 +14,7 @@ pub(crate) mod firewall;
 mod guard;
 mod identity;
 pub(crate) mod installation;
+pub(crate) mod log_files;
 mod machine;
 mod native;
 mod network;

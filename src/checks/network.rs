@@ -121,7 +121,16 @@ fn port_in_use(service: &ServiceSpec, key: &str, listener: &Listener) -> Finding
             let reason = WaitReason::EarlierRun { pid: *pid };
             return Guard::EarlierRun.holds(role, text, remedy).waits_for(reason);
         }
-        Some((pid, command)) => (format!("pid {pid} ({})", shown(command)), format!("stop pid {pid}, or change {key}")),
+        Some((pid, command)) => {
+            let unit = listener.unit.as_ref().map(|unit| format!(" of {unit}")).unwrap_or_default();
+            let remedy = match command.iter().any(|arg| arg == service.main_class) {
+                true => {
+                    format!("if kafka-node is to replace this {role}, run kafka-node takeover; otherwise change {key}")
+                }
+                false => format!("stop pid {pid}, or change {key}"),
+            };
+            (format!("pid {pid}{unit} ({})", shown(command)), remedy)
+        }
     };
     let text = format!("{key} {port} is already used by {holder}");
     let mut finding = Guard::PortHeld.holds(role, text, remedy).waits_for(WaitReason::PortHeld { port, holder });

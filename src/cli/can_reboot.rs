@@ -121,7 +121,9 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "give these topics three replicas, and more than min.insync.replicas: kafka-node apply replication-factor 3 --topic NAME; or set [reboot] strict = false"
         }
         Denial::NoSpareMember { .. } => "grow the quorum to three members, or set [reboot] strict = false",
-        Denial::NodesAbsent { .. } => "start kafka-node on those nodes: systemctl start kafka-node",
+        Denial::NodesAbsent { .. } => {
+            "where the old services still run, move them with kafka-node takeover; on any other node: systemctl start kafka-node"
+        }
         Denial::NodeUnwell { .. } => {
             "wait until that node is healthy; if it takes long, run on that node: kafka-node why"
         }

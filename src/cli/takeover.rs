@@ -59,13 +59,13 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
     if !as_root() {
         return fail(Exit::No, "run takeover as root, also with --dry-run: sudo kafka-node takeover");
     }
-    if config.security.enabled && !args.back {
-        return fail(Exit::No, "nothing was changed: take over all nodes first, and set [security] enabled afterwards");
-    }
     let facts = match facts(config) {
         Ok(facts) => facts,
         Err(error) => return fail(Exit::No, &error),
     };
+    if config.security.enabled && !args.back && facts.recorded.is_empty() {
+        return fail(Exit::No, "nothing was changed: take over all nodes first, and set [security] enabled afterwards");
+    }
     let takeover = match Takeover::new(&facts, args.back) {
         Ok(takeover) => takeover,
         Err(refusal) => return fail(Exit::No, &refusal.to_string()),

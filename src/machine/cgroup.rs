@@ -14,7 +14,7 @@ use super::process_counters::bounded;
 
 /// The lowest limits of this process's cgroups (version 1 and 2) and of all their visible parents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Limits {
+pub(crate) struct Limits {
     pub memory: Option<u64>,
     /// The CPU quota, rounded up to whole CPUs.
     pub cpus: Option<u32>,
@@ -29,7 +29,13 @@ const DEPTH: usize = 64;
 /// may have the controllers in version 1 beside an empty version 2 tree (systemd's hybrid layout). A file that cannot
 /// be read sets no limit.
 pub(super) fn limits(root: &HostRoot) -> Limits {
-    let memberships = fs::read(root.at("/proc/self/cgroup")).map(|bytes| memberships(&bytes)).unwrap_or_default();
+    limits_of(root, "self")
+}
+
+/// As [`limits`], for the process with this name in `/proc`.
+pub(crate) fn limits_of(root: &HostRoot, process: &str) -> Limits {
+    let memberships =
+        fs::read(root.at(format!("/proc/{process}/cgroup"))).map(|bytes| memberships(&bytes)).unwrap_or_default();
     let mounts = mounts(root).unwrap_or_default();
     let mut limits = Limits::default();
     for membership in &memberships {

@@ -64,6 +64,19 @@ pub(crate) fn possible_homes(java: &JavaHome, root: &HostRoot) -> Vec<PathBuf> {
     }
 }
 
+/// The home of the Java `program`, a path below `root`, unless `[java] home = "auto"` selects that Java for `kafka`.
+pub(crate) fn home_unless_selected(root: &Path, program: &Path, kafka: Option<&str>) -> Option<PathBuf> {
+    let real = fs::canonicalize(program).ok()?;
+    let all = || candidates(&HostRoot { root: root.to_owned(), environment: Vec::new() });
+    let selected = best(all(), None, kafka).ok().and_then(|java| fs::canonicalize(java.home.join("bin/java")).ok());
+    if selected.as_ref() == Some(&real) {
+        return None;
+    }
+    let home = real.parent()?.parent()?.to_owned();
+    let major = version(&home).ok().and_then(|version| feature(&version)).unwrap_or_default();
+    Some(stable_name(&Candidate { real: home.clone(), home, found: "" }, &all(), major))
+}
+
 /// The feature number of the newest Java among which `[java] home = "auto"` selects.
 pub(crate) fn newest(root: &HostRoot) -> Option<u32> {
     candidates(root).iter().filter_map(|candidate| feature(&version(&candidate.home).ok()?)).max()

@@ -122,6 +122,8 @@ pub struct Stat {
     pub major_faults: u64,
     /// Fields 14 and 15: user and system CPU time of all threads.
     pub cpu: Duration,
+    /// Field 19: the nice value.
+    pub nice: i32,
     /// Field 20: number of threads.
     pub threads: u32,
     /// Field 22: clock ticks from boot to the start of the process.
@@ -152,6 +154,7 @@ impl Stat {
             group: fields.get(2)?.parse().ok()?,
             major_faults: fields.get(9)?.parse().ok()?,
             cpu: Duration::from_millis(user.saturating_add(system).saturating_mul(1000 / TICKS)),
+            nice: fields.get(16)?.parse().ok()?,
             threads: fields.get(17)?.parse().ok()?,
             start_time: fields.get(19)?.parse().ok()?,
             arguments: address(45).zip(address(46)),

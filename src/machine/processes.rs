@@ -51,15 +51,39 @@ pub fn boot_time(proc: &Path) -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
-/// The pids of all JVMs that run `main_class` with the file `properties`, or a file below it, as an argument.
+/// The pids of all JVMs that run `main_class` with the file `properties`, or a file below it, as an argument. A JVM in a
+/// container has another file of that name.
 pub fn running(proc: &Path, main_class: &str, properties: &Path) -> Vec<i32> {
     let is_running = |pid: &i32| {
-        let mut arguments = strings(&command_line(&proc.join(pid.to_string())).unwrap_or_default()).into_iter();
+        let directory = proc.join(pid.to_string());
+        let mut arguments = strings(&command_line(&directory).unwrap_or_default()).into_iter();
         arguments.next().is_some_and(|program| Path::new(&program).ends_with("java"))
             && arguments.any(|argument| argument == main_class)
             && arguments.any(|argument| Path::new(&argument).starts_with(properties))
+            && !is_in_container(&directory, Path::new("/"), properties)
     };
     pids(proc).into_iter().filter(is_running).collect()
+}
+
+/// Whether the process with this directory in `/proc` has another root directory than `root`, or another file at `path`.
+/// A user who may not look at its files can still see whether it has a pid namespace of its own.
+pub fn is_in_container(process: &Path, root: &Path, path: &Path) -> bool {
+    let inode = |root: &Path, path: &Path| {
+        fs::metadata(root.join(path.strip_prefix("/").unwrap_or(path))).ok().map(|file| (file.dev(), file.ino()))
+    };
+    let (its_root, top) = (process.join("root"), Path::new("/"));
+    if inode(&its_root, top).is_some() {
+        let differs = |path| inode(&its_root, path).is_some_and(|its| inode(root, path) != Some(its));
+        return differs(top) || differs(path);
+    }
+    let status = fs::read_to_string(process.join("status")).unwrap_or_default();
+    status.lines().filter_map(|line| line.strip_prefix("NSpid:")).any(|pids| pids.split_whitespace().count() > 1)
+}
+
+/// The services that `/proc/PID/cgroup` names, the innermost first: `1:name=systemd:/system.slice/kafka.service`, or
+/// `0::/…`.
+pub fn services_in(cgroup: &str) -> impl Iterator<Item = &str> {
+    cgroup.lines().flat_map(|line| line.rsplit('/')).filter(|part| part.ends_with(".service"))
 }
 
 /// The command line of the process with this directory in `/proc`: arguments that end with NUL.
@@ -128,6 +152,14 @@ mod tests {
             fs::write(root.path().join(pid).join("cmdline"), cmdline.replace(' ', "\0")).expect("made");
         }
         fs::create_dir(root.path().join("self")).expect("made");
+        // In containers: one whose files this user can see, and one whose files it cannot.
+        for pid in ["16", "17"] {
+            fs::create_dir(root.path().join(pid)).expect("made");
+            fs::copy(root.path().join("10/cmdline"), root.path().join(pid).join("cmdline")).expect("copied");
+        }
+        fs::create_dir(root.path().join("16/root")).expect("made");
+        fs::write(root.path().join("17/status"), "NSpid:\t17\t1\n").expect("made");
+        std::os::unix::fs::symlink("/", root.path().join("10/root")).expect("made");
         assert_eq!(running(root.path(), "kafka.Kafka", Path::new("/run/kafka-node")), [9, 10]);
         assert!(running(Path::new("/nonexistent"), "kafka.Kafka", Path::new("/run")).is_empty());
     }

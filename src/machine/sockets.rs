@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use super::host::HostRoot;
-use super::processes::{command_line, pids, strings};
+use super::processes::{command_line, pids, services_in, strings};
 
 /// Value of the field `st` for a listening socket (`TCP_LISTEN`, include/net/tcp_states.h).
 const LISTEN: &str = "0A";
@@ -25,7 +25,10 @@ pub(crate) fn listeners(root: &HostRoot, ports: &[u16]) -> Vec<Listener> {
         let holder = holder(root, inode);
         // A process that stops may close its socket during the search.
         let is_open = holder.is_some() || listening(root, ports).contains(&(address, inode));
-        is_open.then(|| Listener { address: address.ip(), port: address.port(), holder })
+        let cgroup =
+            holder.as_ref().and_then(|(pid, _)| fs::read_to_string(root.at(format!("/proc/{pid}/cgroup"))).ok());
+        let unit = cgroup.and_then(|cgroup| services_in(&cgroup).next().map(str::to_owned));
+        is_open.then(|| Listener { address: address.ip(), port: address.port(), holder, unit })
     };
     listening(root, ports).into_iter().filter_map(listener).collect()
 }
@@ -156,6 +159,8 @@ pub struct Listener {
     pub port: u16,
     /// Pid and command line of the process that has the socket, if the current user can see it.
     pub holder: Option<(i32, Vec<String>)>,
+    /// The systemd service of that process.
+    pub unit: Option<String>,
 }
 
 #[cfg(test)]
@@ -208,7 +213,7 @@ mod tests {
             assert_eq!(listeners(&root, &[9092]), []);
         });
         fs::write(&table, LINE).expect("written");
-        let stranger = Listener { address: Ipv4Addr::UNSPECIFIED.into(), port: 9092, holder: None };
+        let stranger = Listener { address: Ipv4Addr::UNSPECIFIED.into(), port: 9092, holder: None, unit: None };
         assert_eq!(listeners(&root, &[9092]), [stranger]);
     }
 

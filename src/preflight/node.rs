@@ -2,6 +2,8 @@
 //!
 //! Effects: through `checks` and `machine`, which read `state_dir` and the unit, and run the installed program.
 
+use std::path::Path;
+
 use crate::checks::Weight::{Refuse, Warn};
 use crate::checks::{Finding, Guard, MOVED_CONTROLLER, TOO_MANY_VOTERS, credentials, start_facts, unread_secret};
 use crate::config::{QuorumKind, SecretFile};
@@ -9,6 +11,7 @@ use crate::jvm::running_roles;
 use crate::machine::host::HostRoot;
 use crate::machine::installed::successor_runs;
 use crate::model::Role;
+use crate::security::providers;
 
 use super::case::{Case, Jvms};
 
@@ -40,6 +43,17 @@ pub(super) fn secret_files(case: &Case<'_>) -> Vec<Finding> {
     let weight = if case.examiner.is_in_service { Refuse } else { Warn };
     let mut files = case.present.config.unread_secrets().filter(|file| !file.is_credential);
     Vec::from_iter(files.find_map(|file| Some(Finding::new(weight, UNREADABLE, file.problem.clone()?, ""))))
+}
+
+/// Kafka takes a reference that its provider cannot resolve as plain text, also as a password.
+pub(super) fn references(case: &Case<'_>) -> Vec<Finding> {
+    let (reads_files, reads_credentials) = (case.reads_like_the_service(), case.examiner.is_in_service);
+    case.on_disks(move |plan| {
+        let may_read = |file: &Path| reads_files && (reads_credentials || !file.starts_with("/run/credentials"));
+        let services = plan.services.iter().filter(|service| service.role() != Role::ZooKeeper);
+        let broken = services.flat_map(|service| providers::broken(service, &may_read));
+        broken.map(|(text, remedy)| Finding::new(Refuse, "reference-unresolved", text, remedy)).collect()
+    })
 }
 
 /// A service that is down waits for its secret. That of a running JVM must be known, to hide it in the JVM's log.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access, geteuid};
 
-use crate::checks::{Finding, Weight, service_user, surroundings};
+use crate::checks::{Finding, Weight, log_files, service_user, surroundings};
 use crate::config::Paths;
 use crate::jvm::RunFile;
 use crate::machine::host::{HostRoot, as_root};
@@ -43,6 +43,16 @@ pub(super) fn own_directories(case: &Case<'_>) -> Vec<Finding> {
         // A reload does not start the unit again.
         let has_unit = !is_in_service && !surroundings::unit_of(&HostRoot::machine(), &plan.config).is_empty();
         findings(&plan.config.paths, &rights, |path| has_unit && is_created_by_unit(&plan.config, path))
+    })
+}
+
+/// A takeover tests this itself, since it changes some owners.
+pub(super) fn log_files(case: &Case<'_>) -> Vec<Finding> {
+    let (is_in_service, occasion) = (case.examiner.is_in_service, case.occasion);
+    case.on_disks(move |plan| match if is_in_service { Rights::Own } else { rights_outside(plan, occasion) } {
+        Rights::Own => log_files::findings(plan, None, &[], Weight::Warn),
+        Rights::OfUser(user) => log_files::findings(plan, Some(&user), &[], Weight::Warn),
+        Rights::Unknown => Vec::new(),
     })
 }
 

@@ -47,6 +47,8 @@ pub(super) const TABLE: &[Row] = &[
     // up, and drains a removed directory.
     then(node::installed_program,  &[                        HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
     then(paths::own_directories,   &[       Check, Takeover, HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
+    then(paths::log_files,         &[       Check,                                                  Apply]),
+    then(node::references,         &[       Check, Takeover,                               Restart, Apply]),
     then(machine::only_copy,       &[       Check,                                         Restart]),
     // `check` and a takeover show all findings of a start (`diagnosis`), and not only those that a change adds.
     then(machine::new_obstacles,   &[                                  Reload, RollReload, Restart, Apply, Leave, LaterPhase]),

@@ -8,6 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::config::{Config, Property, is_secret, pairs, unread};
+use crate::plan::ServiceSpec;
 use crate::plan::properties::parse;
 
 use super::access::AccessError;
@@ -55,6 +56,44 @@ pub(crate) fn resolved(
     each.collect()
 }
 
+/// The references of a service that Kafka's own providers would leave as they are, each as a sentence and a remedy. Only
+/// files that this process `may_read` are judged. Blocks.
+pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) -> Vec<(String, String)> {
+    let properties = parse(service.files.first().map_or("", |file| &file.text).as_bytes());
+    let mut found = Vec::new();
+    for (key, value) in &properties {
+        for reference in value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)) {
+            let Some((name, place)) = reference.split_once(':') else { continue };
+            let variable = place.trim_start_matches(':');
+            let role = service.role();
+            let problem = match class_of(name, &properties) {
+                Some(ENVIRONMENT) if service.environment.iter().all(|(name, _)| name != variable) => {
+                    Some((format!("the variable {variable} is not set"), format!("set it in [{role}.environment]")))
+                }
+                Some(FILE | DIRECTORY) if may_read(Path::new(place)) => {
+                    let why = look_up(reference, &properties, &mut read_file).err();
+                    why.map(|why| (why, "create or correct the file, or correct the reference".to_owned()))
+                }
+                None if ["env", "file"].contains(&name) => {
+                    let remedy = format!("add it to config.providers, and set config.providers.{name}.class");
+                    Some((format!("there is no config provider {name}"), remedy))
+                }
+                _ => None,
+            };
+            found.extend(
+                problem.map(|(why, remedy)| (format!("{role} cannot resolve a reference in {key}: {why}"), remedy)),
+            );
+        }
+    }
+    found
+}
+
+fn class_of<'a>(provider: &str, properties: &'a Pairs) -> Option<&'a str> {
+    let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
+    let is_listed = get("config.providers").is_some_and(|names| names.split(',').any(|it| it.trim() == provider));
+    get(&format!("config.providers.{provider}.class")).filter(|_| is_listed)
+}
+
 /// Whether each reference in `value` is to an environment variable of the JVM.
 pub(crate) fn names_only_variables(value: &str, properties: &Pairs) -> bool {
     value.split("${").skip(1).filter_map(|reference| reference.split_once(':')).all(|(name, _)| {
@@ -87,8 +126,7 @@ fn look_up(
 ) -> Result<Option<String>, String> {
     let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
     let Some((name, place)) = reference.split_once(':') else { return Ok(None) };
-    let is_listed = get("config.providers").is_some_and(|names| names.split(',').any(|it| it.trim() == name));
-    let Some(class) = get(&format!("config.providers.{name}.class")).filter(|_| is_listed) else { return Ok(None) };
+    let Some(class) = class_of(name, properties) else { return Ok(None) };
     if ![FILE, DIRECTORY].contains(&class) {
         return Err(format!(
             "only Kafka can use the config provider {name}; set [kafka] client.properties_file to a file that has the value instead of the reference"
@@ -134,6 +172,8 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{Role, Roles};
+    use crate::plan::RenderedFile;
 
     fn value(text: &str) -> Result<String, String> {
         let properties = format!(
@@ -153,6 +193,43 @@ mod tests {
         assert_eq!(value("${f:/a:again}").as_deref(), Ok("${f:/a:k}"));
         for plain in ["${file:/a:k}", "${unlisted:/a:k}", "pass${word}", "${f:/a:k"] {
             assert_eq!(value(plain).as_deref(), Ok(plain));
+        }
+    }
+
+    #[test]
+    fn a_reference_to_something_that_is_not_there_is_broken() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("secrets").display().to_string();
+        std::fs::write(&file, "k=v\n").expect("written");
+        let problems = |value: &str, may_read: bool| {
+            let text = format!(
+                "config.providers=e,f,vault\nconfig.providers.e.class={ENVIRONMENT}\nconfig.providers.f.class={FILE}\n\
+                 config.providers.vault.class=a.Vault\nx={}",
+                value.replace("PATH", &file)
+            );
+            let service = ServiceSpec {
+                roles: Roles::only(Role::Kafka),
+                program: PathBuf::new(),
+                args: Vec::new(),
+                environment: vec![("SET".to_owned(), String::new())],
+                directory: PathBuf::new(),
+                files: vec![RenderedFile { path: PathBuf::new(), text }],
+                identity: Vec::new(),
+                probe_address: String::new(),
+                main_class: "",
+                proof_args: Vec::new(),
+            };
+            String::from_iter(broken(&service, &|_| may_read).into_iter().map(|(text, _)| text))
+        };
+        assert_eq!(problems("${e:SET} ${e::SET} ${f:PATH:k} ${vault:k} pa${ss:word}", true), "");
+        assert_eq!(problems("${f:/none:k}", false), "");
+        for (value, reason) in [
+            ("${e:UNSET}", "in x: the variable UNSET is not set"),
+            ("${f:PATH:other}", "does not contain other"),
+            ("${f:PATH.gone:k}", "secrets.gone"),
+            ("${env:SET}", "there is no config provider env"),
+        ] {
+            assert!(problems(value, true).contains(reason), "{value}: {}", problems(value, true));
         }
     }
 

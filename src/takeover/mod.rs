@@ -6,7 +6,10 @@
 
 pub mod import;
 pub mod running;
+mod surroundings;
 pub mod switch;
 mod tree;
 
-pub use kafka_node_core::takeover::{command, irreversible, procedure, readers, reporting, service, steps};
+pub use kafka_node_core::takeover::{
+    command, compare, irreversible, procedure, readers, reporting, service, steps, ties,
+};

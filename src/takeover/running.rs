@@ -16,7 +16,7 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use crate::machine::process_counters::Stat;
-use crate::machine::processes::{command_line, may_be_truncated, pids, strings};
+use crate::machine::processes::{command_line, is_in_container, may_be_truncated, pids, services_in, strings};
 use crate::model::Role;
 
 use super::command::{JSVC, WITH_VALUE, owned, recognized, without_jsvc};
@@ -43,18 +43,27 @@ pub enum ReadError {
 /// Returns every JVM of the two services, in the order of their pids. `root` is `/`, or the root of a similar directory
 /// tree.
 pub fn jvms(root: &Path) -> Result<Vec<Jvm>, ReadError> {
-    let mut jvms = pids(&root.join("proc"))
-        .into_iter()
-        .filter_map(|pid| jvm(root, pid).transpose())
-        .collect::<Result<Vec<Jvm>, _>>()?;
+    Ok(without_parents(root, each_jvm(root).collect::<Result<_, _>>()?))
+}
+
+/// As [`jvms`], for a caller that looks for a known one: a JVM that cannot be read is left out.
+pub fn readable_jvms(root: &Path) -> Vec<Jvm> {
+    without_parents(root, each_jvm(root).flatten().collect())
+}
+
+fn each_jvm(root: &Path) -> impl Iterator<Item = Result<Jvm, ReadError>> {
+    pids(&root.join("proc")).into_iter().filter_map(|pid| jvm(root, pid).transpose())
+}
+
+fn without_parents(root: &Path, mut jvms: Vec<Jvm>) -> Vec<Jvm> {
     // jsvc runs the JVM in a child process with the same command line.
     let status = |jvm: &Jvm| fs::read_to_string(root.join(format!("proc/{}/status", jvm.pid))).unwrap_or_default();
     let parents: Vec<i32> = jvms.iter().map(|jvm| number(&status(jvm), "PPid")).collect();
     jvms.retain(|jvm| !parents.contains(&jvm.pid));
-    Ok(jvms)
+    jvms
 }
 
-/// Returns `None` for any other process, and for a process that exited while it was read.
+/// Returns `None` for any other process, for one in a container, and for a process that exited while it was read.
 fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     let at = |name: &str| root.join(format!("proc/{pid}/{name}"));
     let read = |name: &str| unless_denied(&at(name), fs::read(at(name)));
@@ -70,6 +79,11 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     if let Some((first, java)) = words.first_mut().zip(java).filter(|(first, _)| !Path::new(first).ends_with("java")) {
         *first = java.display().to_string();
     }
+    // The root directory of a container looks like `/`.
+    let chroot = fs::read_link(at("root")).ok().filter(|directory| directory != Path::new("/"));
+    if chroot.is_none() && is_in_container(&at(""), root, Path::new("/")) {
+        return Ok(None);
+    }
     if recognized(&words, &directory, BTreeMap::new(), &mut properties).is_none() {
         let Some(complete) = complete_words(root, pid, &command)? else { return Ok(None) };
         words = complete;
@@ -77,8 +91,7 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     let variables = strings(&read("environ")?);
     let variables = variables.iter().filter_map(|pair| pair.split_once('=')).map(owned).collect();
     let Some(jvm) = recognized(&words, &link("cwd")?, variables, &mut properties) else { return Ok(None) };
-    let chroot = link("root")?;
-    if chroot != Path::new("") && chroot != Path::new("/") {
+    if let Some(chroot) = chroot {
         return Err(ReadError::Unsupported(format!(
             "{} (pid {pid}) runs with the root directory {}, which kafka-node does not support: start it without RootDirectory= and with full paths \
              in its properties file, then try again",
@@ -88,7 +101,7 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     }
     let status = text("status")?;
     let (uid, gid) = (number(&status, "Uid"), number(&status, "Gid"));
-    let program = if jvm.program.is_absolute() { jvm.program } else { link("exe")? };
+    let program = if jvm.program.is_absolute() { jvm.program } else { without_deleted(&link("exe")?) };
     let passwd = fs::read_to_string(root.join("etc/passwd")).unwrap_or_default();
     let mut manager =
         parent_manager(root, &status, &SUPERVISORS).map_or(unit_of(&text("cgroup")?), ServiceManager::Other);
@@ -139,6 +152,11 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
     Ok(Some(words))
 }
 
+/// After an update of Java, the kernel marks the path of the program that still runs.
+fn without_deleted(program: &Path) -> PathBuf {
+    program.to_string_lossy().trim_end_matches(" (deleted)").into()
+}
+
 /// A missing file counts as empty: its process has exited, or the directory tree is an incomplete copy.
 fn unless_denied<T: Default>(path: &Path, read: io::Result<T>) -> Result<T, ReadError> {
     match read {
@@ -184,7 +202,7 @@ pub(super) fn with_role(mut jvm: Jvm, root: &Path) -> Jvm {
 }
 
 /// The first word after `key:` in `/proc/PID/status`.
-fn field<'a>(status: &'a str, key: &str) -> &'a str {
+pub(super) fn field<'a>(status: &'a str, key: &str) -> &'a str {
     let line = status.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
     line.and_then(|line| line.split_whitespace().next()).unwrap_or_default()
 }
@@ -193,10 +211,9 @@ fn number<T: FromStr + Default>(status: &str, key: &str) -> T {
     field(status, key).parse().unwrap_or_default()
 }
 
-/// The unit of a process, from `/proc/PID/cgroup`: `1:name=systemd:/system.slice/kafka.service`, or `0::/…`.
+/// The unit of a process, from `/proc/PID/cgroup`.
 fn unit_of(cgroup: &str) -> ServiceManager {
-    let services = cgroup.lines().flat_map(|line| line.rsplit('/')).filter(|part| part.ends_with(".service"));
-    let mut units = services.filter(|name| !LOGIN_UNITS.iter().any(|prefix| name.starts_with(prefix)));
+    let mut units = services_in(cgroup).filter(|name| !LOGIN_UNITS.iter().any(|prefix| name.starts_with(prefix)));
     units.next().map_or(ServiceManager::None, |name| ServiceManager::Unit(name.to_owned()))
 }
 

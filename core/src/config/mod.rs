@@ -68,7 +68,7 @@ pub use origin::{Origin, Source, Texts};
 pub use report_only::{ChosenDefault, REPORT_ONLY};
 pub use rolling::has_vote;
 pub(crate) use rolling::keeps_stale_members;
-pub use rules::SHUTDOWN_LIMIT;
+pub use rules::{LOG4J_OPTIONS, SHUTDOWN_LIMIT};
 pub use running::{OFFLINE, Running, StartedWith};
 pub use secret::{
     HIDDEN, is_secret, masked, masked_command, masked_line, masked_variable, may_show, may_show_variable, secret_values,

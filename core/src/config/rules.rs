@@ -316,6 +316,10 @@ fn times(files: &Files<'_>, config: &Config) -> Checked {
 /// Variables from which the JVM reads additional options, so that they would bypass `jvm_options`.
 const OPTION_VARIABLES: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
+/// The options that name the configuration of log4j 1, and of log4j 2 in both spellings.
+pub const LOG4J_OPTIONS: [&str; 3] =
+    ["-Dlog4j.configuration=", "-Dlog4j2.configurationFile=", "-Dlog4j.configurationFile="];
+
 /// Variables that only the start scripts of Kafka and ZooKeeper read, and the key that replaces them.
 const OF_SCRIPTS: [(&str, &str); 4] = [
     ("heap", "KAFKA_HEAP_OPTS ZK_SERVER_HEAP"),
@@ -497,11 +501,7 @@ fn add_warnings(files: &Files<'_>, config: &mut Config) {
             }
         }
         // kafka-node sets these properties after the operator's options.
-        let is_set = |option: &&JvmOption| {
-            ["-Dlog4j.configuration=", "-Dlog4j2.configurationFile="]
-                .iter()
-                .any(|prefix| option.text.starts_with(prefix))
-        };
+        let is_set = |option: &&JvmOption| LOG4J_OPTIONS.iter().any(|prefix| option.text.starts_with(prefix));
         if let Some(option) = options.iter().find(is_set) {
             let text =
                 format!("{} has no effect: set [{table}] log4j to the path of your log4j file instead", option.text);

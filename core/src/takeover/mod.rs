@@ -2,6 +2,7 @@
 //! data.
 
 pub mod command;
+pub mod compare;
 pub mod import;
 pub mod irreversible;
 pub mod procedure;
@@ -9,6 +10,8 @@ pub mod readers;
 pub mod reporting;
 pub mod service;
 pub mod steps;
+pub mod surroundings;
+pub mod ties;
 
 #[cfg(test)]
 mod tests;

@@ -54,6 +54,8 @@ pub enum Effect {
     /// Stores how the old services run.
     WriteRecord(Vec<OldService>),
     Step(Box<Step>),
+    /// Stores that the dependents run again, so that a later way back starts none that an operator has stopped.
+    UpdateRecord(Vec<OldService>),
     /// Waits until kafka-node reports that the node is in sync, or its unit has failed.
     AwaitKafkaNode,
     /// Waits until the cluster shows that the old services are in sync.
@@ -111,7 +113,12 @@ impl Takeover {
         }
         // After an interrupted takeover, some services are only in its record.
         let service = |role| facts.recorded.iter().chain(&facts.running).find(|it| it.jvm.role == role).cloned();
-        let old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
+        let mut old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
+        // A dependent may have started since the record was written.
+        let dependents = facts.running.iter().flat_map(|it| &it.ties).flat_map(|ties| ties.stopped.iter().cloned());
+        if let Some(ties) = old.iter_mut().find_map(|service| service.ties.as_mut()) {
+            ties.stopped.extend(dependents);
+        }
         if old.is_empty() {
             return Err(Refusal::NoServices);
         }
@@ -119,9 +126,14 @@ impl Takeover {
         let is_up = if back { facts.supervised } else { all_run };
         let begin = [if is_up { Effect::LockWhenSafe } else { Effect::TryLock }, Effect::WriteRecord(old.clone())];
         let way_back = with_steps(steps_to_old(&old), [Effect::AwaitOld, Effect::ReleaseLock, Effect::DeleteRecord]);
+        let mut moved = old.clone();
+        moved.iter_mut().filter_map(|service| service.ties.as_mut()).for_each(|ties| ties.stopped.clear());
+        let update = (moved != old).then_some(Effect::UpdateRecord(moved));
         let switch = match back {
             true => way_back.clone(),
-            false => with_steps(steps_to_kafka_node(&old, &facts.user), [Effect::AwaitKafkaNode]),
+            false => {
+                with_steps(steps_to_kafka_node(&old, &facts.user), update.into_iter().chain([Effect::AwaitKafkaNode]))
+            }
         };
         let effects = begin.into_iter().chain(switch).collect();
         Ok(Takeover { needs_check: !back && all_run, effects, way_back })
@@ -160,7 +172,7 @@ impl Takeover {
     }
 }
 
-fn with_steps<const N: usize>(steps: Vec<Step>, then: [Effect; N]) -> Vec<Effect> {
+fn with_steps(steps: Vec<Step>, then: impl IntoIterator<Item = Effect>) -> Vec<Effect> {
     steps.into_iter().map(|step| Effect::Step(Box::new(step))).chain(then).collect()
 }
 
@@ -220,7 +232,7 @@ impl fmt::Display for Problem {
                 "this node may still have the maintenance lock, because releasing it failed ({error}); to check: kafka-node lock show; \
                  to release the lock: kafka-node lock release --holder NAME --because TEXT"
             ),
-            (Failure::Error(error), Effect::Step(_) | Effect::AwaitKafkaNode | Effect::AwaitOld) => write!(
+            (Failure::Error(error), Effect::Step(_) | Effect::UpdateRecord(_) | Effect::AwaitKafkaNode | Effect::AwaitOld) => write!(
                 f,
                 "a step failed, so the later steps were not run: {error}\n  help: fix the cause, then complete the takeover: kafka-node takeover; or return to the old services: kafka-node takeover --back"
             ),

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::Role;
 
+use super::ties::Ties;
+
 /// A service that kafka-node did not start, with the data that is needed to restore it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldService {
@@ -16,17 +18,18 @@ pub struct OldService {
     /// The argument of `systemctl enable`, if the service starts at boot. This is the name of the unit; or, if the unit
     /// is a link to a file elsewhere, the path of that file, because `systemctl disable` deletes the link too.
     pub enable: Option<String>,
-    /// The data directories, if the old service and kafka-node run as different users; otherwise empty.
+    /// The directories with its data and its log files, if the old service and kafka-node run as different users;
+    /// otherwise empty.
     pub data: Vec<PathBuf>,
+    /// `None` until systemd has been asked.
+    #[serde(default)]
+    pub ties: Option<Ties>,
 }
 
 impl OldService {
     /// The unit of the service, if it has one.
     pub fn unit(&self) -> Option<&str> {
-        match &self.jvm.manager {
-            ServiceManager::Unit(unit) => Some(unit),
-            ServiceManager::Other(_) | ServiceManager::None => None,
-        }
+        self.jvm.unit()
     }
 }
 
@@ -96,6 +99,14 @@ impl fmt::Display for ServiceManager {
 }
 
 impl Jvm {
+    /// The unit of the JVM, if it has one.
+    pub fn unit(&self) -> Option<&str> {
+        match &self.manager {
+            ServiceManager::Unit(unit) => Some(unit),
+            ServiceManager::Other(_) | ServiceManager::None => None,
+        }
+    }
+
     /// The arguments after the program, with which the JVM can be started again.
     pub fn arguments(&self) -> Vec<String> {
         let class_path: Vec<_> = self.class_path.iter().map(|part| part.to_string_lossy()).collect();

@@ -5,18 +5,21 @@
 //! The model's cluster keeps its quorum without this node. Its kafka-node releases the lock only between two commands.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::model::Role;
 
 use super::procedure::{Effect, Facts, Failure, Problem, Refusal, Site, Takeover};
 use super::service::{Jvm, OldService, ServiceManager};
 use super::steps::{Executor, Step, UNIT, steps_to_kafka_node, steps_to_old};
+use super::ties::Ties;
 
 /// The two sides that can run the services, as indexes.
 const OLD: usize = 0;
 const NEW: usize = 1;
 const ROLES: [Role; 2] = [Role::ZooKeeper, Role::Kafka];
+/// A unit that requires both old ones, and starts at each boot.
+const APP: &str = "app.service";
 
 fn service(role: Role, manager: ServiceManager, data: &[&str]) -> OldService {
     let properties = if role == Role::ZooKeeper { "/etc/zoo.cfg" } else { "/etc/server.properties" };
@@ -40,12 +43,13 @@ fn service(role: Role, manager: ServiceManager, data: &[&str]) -> OldService {
         output: PathBuf::new(),
         manager,
     };
-    OldService { jvm, enable, data: data.iter().map(PathBuf::from).collect() }
+    OldService { jvm, enable, data: data.iter().map(PathBuf::from).collect(), ties: None }
 }
 
 fn units(data: &[&str]) -> Vec<OldService> {
     let unit = |role: Role| ServiceManager::Unit(format!("{role}.service"));
-    ROLES.map(|role| service(role, unit(role), data)).to_vec()
+    let ties = Some(Ties { stopped: [APP.to_owned()].into(), ..Ties::default() });
+    ROLES.map(|role| OldService { ties: ties.clone(), ..service(role, unit(role), data) }).to_vec()
 }
 
 /// The state of a node that a takeover changes.
@@ -62,12 +66,20 @@ struct World {
     /// This node has the maintenance lock.
     lock: bool,
     record: bool,
+    /// The drop-in of each old unit exists, and systemd has loaded it.
+    drop_ins: [bool; 2],
+    blocked: [bool; 2],
+    app_runs: bool,
+    /// The record says that the takeover may have stopped the application.
+    app_recorded: bool,
 }
 
 impl World {
     fn facts(&self, old: &[OldService]) -> Facts {
-        let running = old.iter().zip(self.runs[OLD]).filter(|(_, runs)| *runs).map(|(it, _)| it.clone()).collect();
-        let recorded = if self.record { old.to_vec() } else { Vec::new() };
+        let mut running = Vec::from_iter(old.iter().zip(self.runs[OLD]).filter(|it| it.1).map(|it| it.0.clone()));
+        running.iter_mut().filter(|_| !self.app_runs).for_each(|it| it.ties = Some(Ties::default()));
+        let mut recorded = if self.record { old.to_vec() } else { Vec::new() };
+        recorded.iter_mut().filter(|_| !self.app_recorded).for_each(|it| it.ties = Some(Ties::default()));
         Facts { recorded, running, supervised: self.supervisor, user: "kafka".to_owned() }
     }
 
@@ -96,16 +108,25 @@ impl World {
         match side {
             // If kafka-node cannot write its data, it exits and is not restarted. If a port is in use, it waits.
             NEW => self.supervisor = self.may_use_data(NEW),
+            _ if self.blocked[role] && self.enabled[NEW] => {}
             _ => self.runs[OLD][role] = self.may_use_data(OLD),
         }
+    }
+
+    fn start_app(&mut self) {
+        [0, 1].into_iter().for_each(|role| self.start(OLD, role));
+        self.app_runs = true;
     }
 
     fn boots(&mut self) {
         (self.runs, self.supervisor, self.in_sync) = ([[false; 2]; 2], false, false);
         let enabled = self.enabled;
+        self.blocked = self.drop_ins;
         for side in [OLD, NEW].into_iter().filter(|side| enabled[*side]) {
             [0, 1].into_iter().for_each(|role| self.start(side, role));
         }
+        self.start_app();
+        assert!(!self.supervisor || self.runs[OLD] == [false; 2], "a boot starts both sides: {self:?}");
         self.goes_on();
     }
 
@@ -221,7 +242,10 @@ impl Site for Command {
             }
             Effect::TryLock => self.attempt(&[error(), CTRL_C], Command::take_lock),
             Effect::WithdrawLock => self.attempt(&[error()], |it| it.world.lock = false),
-            Effect::WriteRecord(_) => self.attempt(&[error()], |it| it.world.record = true),
+            Effect::WriteRecord(old) | Effect::UpdateRecord(old) => self.attempt(&[error()], |it| {
+                it.world.record = true;
+                it.world.app_recorded = old.iter().flat_map(|it| &it.ties).any(|ties| !ties.stopped.is_empty());
+            }),
             Effect::Step(step) => step.perform(self).map_err(Failure::Error),
             Effect::AwaitKafkaNode if self.unit_failed => self.attempt(&[CTRL_C], |_| {}).and(Err(Failure::UnitFailed)),
             Effect::AwaitKafkaNode => self.await_side(NEW),
@@ -250,6 +274,9 @@ impl Executor for Command {
     fn run(&mut self, command: &[String]) -> Result<(), String> {
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         self.step(|Command { world, refuses, unit_failed, .. }| match command.as_slice() {
+            ["systemctl", "daemon-reload"] => world.blocked = world.drop_ins,
+            ["systemctl", "start", _, APP] => world.start_app(),
+            ["systemctl", _, helper, ..] if helper.starts_with("kafka-node-") => {}
             ["systemctl", verb, units @ ..] => {
                 for unit in units.iter().filter(|unit| **unit != "--no-block") {
                     let side = usize::from(*unit == UNIT);
@@ -259,7 +286,10 @@ impl Executor for Command {
                         "start" if side == NEW && *refuses => *unit_failed = !world.supervisor,
                         "start" => world.start(side, role),
                         "stop" if side == NEW => (world.supervisor, world.runs[NEW]) = (false, [false; 2]),
-                        "stop" => world.runs[OLD][role] = false,
+                        "stop" => {
+                            world.app_runs &= !world.runs[OLD][role];
+                            world.runs[OLD][role] = false;
+                        }
                         other => panic!("systemctl {other}"),
                     }
                 }
@@ -268,6 +298,11 @@ impl Executor for Command {
             ["chown", _, _, owner, _] => world.owner = Some(usize::from(*owner == "kafka:kafka")),
             other => panic!("{other:?}"),
         })
+    }
+
+    fn set_drop_in(&mut self, path: &Path, text: Option<&str>) -> Result<(), String> {
+        let role = usize::from(path.starts_with("/etc/systemd/system/kafka.service.d"));
+        self.step(|it| it.world.drop_ins[role] = text.is_some())
     }
 
     fn stop_jvm(&mut self, jvm: &Jvm) -> Result<(), String> {
@@ -313,8 +348,9 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
     if fates.iter().all(|fate| *fate == Fate::Done) {
         let (side, failure) = if command.unit_failed { (OLD, Some(&Failure::UnitFailed)) } else { (side, None) };
         assert_eq!(result.as_ref().err().map(|it| &it.failure), failure, "{}", story());
-        assert!(world.is_moved(side) && world.in_sync, "done, and not moved: {}", story());
+        assert!(world.is_moved(side) && world.in_sync && world.app_runs, "done, and not moved: {}", story());
         assert_eq!([world.lock, world.record], [side == NEW; 2], "{}", story());
+        assert_eq!([world.drop_ins, world.blocked], [[side == NEW; 2]; 2], "{}", story());
         return;
     }
     let (withdrawals, others): (Vec<_>, Vec<_>) = problems.iter().partition(|it| it.effect == Effect::WithdrawLock);
@@ -342,6 +378,10 @@ fn explore(old: &[OldService], edit: impl Fn(usize, &mut Vec<Effect>)) -> usize 
         in_sync: true,
         lock: false,
         record: false,
+        drop_ins: [false; 2],
+        blocked: [false; 2],
+        app_runs: true,
+        app_recorded: false,
     };
     let (mut seen, mut open) = (BTreeSet::from([begin]), vec![begin]);
     while let Some(world) = open.pop() {
@@ -389,11 +429,12 @@ fn a_wrong_order_is_found_out() {
         };
         (0..effects.len() - 1).filter(is_harmless).collect()
     };
-    // The old units may be disabled before or after the broker's stop.
-    assert_eq!(harmless(NEW), [3]);
+    // A drop-in has no effect before kafka-node is enabled, and a boot loads it too. The old units may be disabled before
+    // or after the broker's stop.
+    assert_eq!(harmless(NEW), [1, 2, 4, 6]);
     // The record exists already. kafka-node may be disabled before or after its stop, and in the model it leaves no JVM
-    // to sweep.
-    assert_eq!(harmless(OLD), [0, 1, 3, 4, 5]);
+    // to sweep. The application starts what it needs, and the helper units may stop at any time after it.
+    assert_eq!(harmless(OLD), [1, 3, 4, 5, 8, 9, 12, 13]);
 }
 
 #[test]
@@ -414,14 +455,20 @@ fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
 #[test]
 fn the_deeds_are_shown_as_one_would_type_them() {
     let lines = |steps: Vec<Step>| steps.iter().map(Step::to_string).collect::<Vec<_>>();
+    let block = "kafka-node.conf: ConditionPathExists=!/etc/systemd/system/multi-user.target.wants/kafka-node.service, \
+                 After=kafka-node.service";
     assert_eq!(
         lines(steps_to_kafka_node(&units(&[]), "kafka")),
         [
+            &format!("write /etc/systemd/system/kafka.service.d/{block}"),
+            &format!("write /etc/systemd/system/zookeeper.service.d/{block}"),
+            "$ systemctl daemon-reload",
             "$ systemctl enable kafka-node.service",
             "$ systemctl disable zookeeper.service kafka.service",
             "$ systemctl stop kafka.service",
             "$ systemctl stop zookeeper.service",
             "$ systemctl start --no-block kafka-node.service",
+            "$ systemctl start --no-block app.service",
         ]
     );
     let by_hand = [service(Role::Kafka, ServiceManager::None, &["/data/a", "/data/b"])];
@@ -444,6 +491,9 @@ fn the_deeds_are_shown_as_one_would_type_them() {
             "$ chown --recursive --no-dereference 0:0 /data/a",
             "$ chown --recursive --no-dereference 0:0 /data/b",
             "start kafka with /etc/server.properties, as before",
+            "$ systemctl disable kafka-node-backup.timer kafka-node-reboot.timer",
+            "$ systemctl stop kafka-node-backup.timer kafka-node-reboot.timer kafka-node-setup.socket kafka-node-reboot.path \
+             kafka-node-reload.path kafka-node-sweep.service",
         ]
     );
 }

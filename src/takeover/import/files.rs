@@ -24,19 +24,22 @@ use crate::checks::identity_file;
 use crate::checks::start_facts::METADATA_LOG;
 use crate::config::{full_then_short, local_addresses};
 use crate::machine::atomic_write::{Durability, write_whole};
-use crate::machine::metadata_log;
+use crate::machine::host::release_in;
 use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::{HIDDEN_PROCESSES, boot_time, hides_others};
+use crate::machine::{java, metadata_log};
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::takeover::running::{ReadError, jvms, with_role};
 use crate::takeover::service::{Jvm, ServiceManager};
-use crate::takeover::tree::below;
+use crate::takeover::surroundings::{self, Surroundings};
+use crate::takeover::tree::{below, followed};
 
 use super::controller::split_listeners;
-use super::installed::{Installed, Unclear, installed, own_settings};
-use super::jvms::{is_stock, log4j};
-use super::properties::{data, effective};
+use super::installed::{Installed, Unclear, installed};
+use super::jvms::jars;
+use super::logging::log4j;
+use super::properties::{Entry, data, effective, with_absolute_paths};
 use super::unit::{self, Starts};
 use super::{Effective, FileContent, Found, Service, Voter, Warning};
 
@@ -133,6 +136,7 @@ pub(super) fn find(
         });
     }
     reader.machine(&mut found);
+    reader.installation(&mut found);
     found.warnings = reader.warnings;
     // The units are read once for each service that does not run, so the same error may be listed twice.
     reader.errors.dedup();
@@ -201,6 +205,15 @@ impl Reader<'_> {
     fn service(&mut self, mut jvm: Jvm, given: Option<PathBuf>) -> Option<Service> {
         let text = self.read_required(&given.unwrap_or_else(|| self.below(&jvm.properties)))?;
         let mut properties = effective(&jvm, &text.bytes);
+        let entry = |path: &Path| match fs::metadata(self.below(path)) {
+            Ok(entry) if entry.is_dir() => Entry::Directory,
+            Ok(_) => Entry::File,
+            Err(_) => Entry::Missing,
+        };
+        let options = jvm.args.iter_mut().map(|option| ("", option));
+        for (key, text) in properties.iter_mut().map(|(key, value)| (key.as_str(), value)).chain(options) {
+            *text = with_absolute_paths(key, text, &jvm.directory, &entry);
+        }
         let controller_listeners = split_listeners(&mut properties);
         let typical_keys = match jvm.role {
             Role::ZooKeeper => ["dataDir", "clientPort", "server.1", "tickTime"],
@@ -218,7 +231,7 @@ impl Reader<'_> {
         }
         // Start scripts add the directories of every known layout to the class path, so some of them do not exist.
         jvm.class_path.retain(|part| jvm.pid == 0 || self.below(part.to_string_lossy().trim_end_matches('*')).exists());
-        self.check_unit(&jvm, &properties);
+        self.check_private_data(&jvm, &properties);
         let changed = self.is_newer(&text.path, &jvm).unwrap_or(false);
         let (mut dirs, is_kraft) = (data(jvm.role, &properties), properties.contains_key("process.roles"));
         let metadata =
@@ -233,7 +246,6 @@ impl Reader<'_> {
         let files: Vec<PathBuf> = files.collect();
         let identity = files.iter().filter_map(|file| self.read_optional(file)).collect();
         let log4j = log4j(&jvm).and_then(|(_, file)| self.read_optional(&self.below(file)));
-        let own_log4j = log4j.is_some_and(|text| !is_stock(&String::from_utf8_lossy(&text.bytes)));
         Some(Service {
             jvm,
             text,
@@ -243,18 +255,39 @@ impl Reader<'_> {
             quorum_state,
             voters,
             changed,
-            own_log4j,
+            log4j_text: log4j.map(|text| String::from_utf8_lossy(&text.bytes).into_owned()),
+            java: None,
+            surroundings: Surroundings::default(),
         })
     }
 
-    /// Warns about settings of the old unit that import does not transfer.
-    fn check_unit(&mut self, jvm: &Jvm, properties: &Effective) {
-        let ServiceManager::Unit(name) = &jvm.manager else { return };
-        let settings = own_settings(self.root, name);
-        if !settings.is_empty() {
-            let why = "kafka-node.service does not have these settings: if you need them, add a drop-in (systemctl edit kafka-node)";
-            self.warnings.push((format!("{name} has {}", settings.join(", ")), why.to_owned()));
+    /// Adds what needs all services: the release of Kafka, the Java for it, and the surroundings of each JVM.
+    fn installation(&self, found: &mut Found) {
+        let of_kafka = found.services.iter().filter(|service| service.jvm.role != Role::ZooKeeper);
+        found.release =
+            of_kafka.filter_map(|service| jars(&service.jvm)).find_map(|(home, ..)| release_in(&self.below(home)));
+        let units = Vec::from_iter(found.services.iter().filter_map(|service| service.jvm.unit()).map(str::to_owned));
+        let units = Vec::from_iter(units.iter().map(String::as_str));
+        for service in &mut found.services {
+            service.java = self.java(&service.jvm, found.release.as_deref());
+            service.surroundings = surroundings::of(self.root, &service.jvm, &units);
         }
+    }
+
+    /// See [`Service::java`].
+    fn java(&self, jvm: &Jvm, release: Option<&str>) -> Option<String> {
+        if let Some(home) = jvm.environment.get("JAVA_HOME").filter(|home| jvm.program.starts_with(home)) {
+            return Some(home.clone());
+        }
+        // An absolute program replaces the directory.
+        let path = jvm.environment.get("PATH").map_or("/usr/local/bin:/usr/bin", String::as_str);
+        let places = path.split(':').map(|directory| self.below(Path::new(directory).join(&jvm.program)));
+        let program = places.map(|place| followed(self.root, &place)).find(|place| place.is_file())?;
+        let home = java::home_unless_selected(self.root, &program, release)?;
+        Some(Path::new("/").join(home.strip_prefix(fs::canonicalize(self.root).ok()?).ok()?).display().to_string())
+    }
+
+    fn check_private_data(&mut self, jvm: &Jvm, properties: &Effective) {
         let private = self.below("/var/lib/private");
         let is_private = |dir: &&str| fs::canonicalize(self.below(dir)).is_ok_and(|dir| dir.starts_with(&private));
         let dirs: Vec<&str> = data(jvm.role, properties).into_iter().filter(is_private).collect();
@@ -324,6 +357,8 @@ impl Reader<'_> {
         }
         let [v4, v6] = ["proc/net/fib_trie", "proc/net/if_inet6"].map(|path| read(path).unwrap_or_default());
         found.addresses.extend(local_addresses(&v4, &v6));
+        let processors = read("proc/cpuinfo").unwrap_or_default();
+        found.cores = processors.lines().filter(|line| line.starts_with("processor")).map(|_| 1).sum();
         found.memory = read("proc/meminfo").and_then(|text| {
             let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
             line.trim().trim_end_matches("kB").trim().parse::<u64>().ok()?.checked_mul(1024)

@@ -13,11 +13,11 @@ use crate::config::masked_line;
 use crate::model::Role;
 use crate::plan::unit_file::unit_lines;
 use crate::takeover::running::with_role;
-use crate::takeover::service::{Jvm, ServiceManager};
+use crate::takeover::service::Jvm;
 use crate::takeover::tree::{below, followed, read_text};
 
 use super::scripts::mentions;
-use super::unit::{Starts, is_named, settings, starts};
+use super::unit::{Starts, is_named, starts};
 
 /// Directories of units, in their order of precedence.
 const UNIT_DIRS: [&str; 5] = [
@@ -29,11 +29,6 @@ const UNIT_DIRS: [&str; 5] = [
 ];
 /// Settings in `system.conf` that apply to every unit.
 const MANAGER: [&str; 2] = ["DefaultEnvironment", "DefaultLimitNOFILE"];
-/// Unit settings that change how a service runs; [`own_settings`] reports them.
-const SERVICE_SETTINGS: &str = "AllowedCPUs AllowedMemoryNodes BindPaths BindReadOnlyPaths BlockIOWeight CPUAffinity CPUQuota CPUSchedulingPolicy CPUShares CPUWeight ExecPaths \
-                   ExecStartPost ExecStartPre IOSchedulingClass IOWeight IPAddressAllow IPAddressDeny InaccessibleDirectories InaccessiblePaths LimitMEMLOCK MemoryHigh \
-                   MemoryLimit MemoryMax NUMAMask NUMAPolicy Nice NoExecPaths PrivateNetwork ReadOnlyDirectories ReadOnlyPaths \
-                   ReadWriteDirectories ReadWritePaths TasksMax";
 /// Configurations of other supervisors, init scripts, and scripts that run at boot.
 const OTHER_PLACES: &str = "etc/init.d etc/rc.d/init.d etc/init etc/rc.local etc/rc.d/rc.local etc/inittab etc/crontab etc/cron.d \
                             var/spool/cron var/spool/cron/crontabs etc/supervisord.conf etc/supervisord.d etc/supervisor \
@@ -61,7 +56,7 @@ pub(super) fn installed(root: &Path, given: &[PathBuf], running: &[Jvm]) -> Inst
     let name = |path: &PathBuf| Some((path.file_name()?.to_string_lossy().into_owned(), path.clone()));
     let all = if given.is_empty() { units(root) } else { given.iter().filter_map(name).collect() };
     for (name, path) in &all {
-        let is_running = running.iter().any(|jvm| matches!(&jvm.manager, ServiceManager::Unit(unit) if unit == name));
+        let is_running = running.iter().any(|jvm| jvm.unit() == Some(name));
         if is_running && given.is_empty() {
             continue;
         }
@@ -100,13 +95,14 @@ fn role(name: &str, command: &str) -> Role {
     if is_member(name) || !name.contains("kafka") && is_member(command) { Role::ZooKeeper } else { Role::Kafka }
 }
 
-/// Settings of the unit `name` that change how its service runs, and that `kafka-node.service` may need too.
-pub(super) fn own_settings(root: &Path, name: &str) -> Vec<String> {
-    let text = units(root).get(name).map(|path| unit_text(root, name, path)).unwrap_or_default();
-    let settings = settings(name, &text)
-        .into_iter()
-        .filter(|(key, _)| SERVICE_SETTINGS.split_whitespace().any(|setting| setting == key));
-    settings.map(|(key, value)| format!("{key}={value}")).collect()
+/// The files of the unit `name`, as one text.
+pub(in crate::takeover) fn text_of_unit(root: &Path, name: &str) -> String {
+    units(root).get(name).map(|path| unit_text(root, name, path)).unwrap_or_default()
+}
+
+/// The JVMs that other units than those of the `running` ones would start.
+pub(in crate::takeover) fn stopped_units(root: &Path, running: &[Jvm]) -> Vec<Jvm> {
+    installed(root, &[], running).services.into_iter().map(|(jvm, _)| jvm).collect()
 }
 
 /// Reads a unit with its drop-ins.
@@ -159,7 +155,7 @@ fn manager(root: &Path) -> String {
 }
 
 /// The text of a file, or of all files that a pattern such as `/etc/kafka/*.env` fits.
-fn matching(root: &Path, path: &Path) -> Option<String> {
+pub(in crate::takeover) fn matching(root: &Path, path: &Path) -> Option<String> {
     let Some((first, rest)) = path.file_name().and_then(|name| name.to_str()?.split_once('*')) else {
         return read_text(root, &below(root, path));
     };

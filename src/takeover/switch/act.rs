@@ -1,17 +1,16 @@
-//! The effects of `kafka-node takeover`: finds the old services (those that kafka-node did not start), stops and starts
-//! those without a unit, and stores a record of how they ran.
+//! The effects of `kafka-node takeover`: stops and starts the old services that have no unit, writes drop-ins, and stores
+//! a record of how the services ran.
 //!
 //! Effects: runs system programs, reads `/proc`, sends signals, starts JVMs that keep running after this command, and
-//! writes one file in `state_dir`.
+//! writes drop-ins and one file in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Read};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
@@ -21,22 +20,16 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
-use crate::checks::start_facts::METADATA_LOG;
-use crate::checks::{METADATA_LOG_DIR, data_directories, data_log_dir};
-use crate::config::{ClusterKind, Config, QuorumKind};
+use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::deadline::Deadline;
-use crate::machine::host::HostRoot;
-use crate::machine::metadata_log;
-use crate::machine::node_lock::TAKEOVER_RECORD;
-use crate::machine::proc::{NODE_TAG, is_running};
+use crate::machine::node_lock::{TAKEOVER_RECORD, remove_file};
+use crate::machine::proc::is_running;
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::model::Role;
 use crate::setup::own_program;
-use crate::takeover::import::{self, VOTERS, effective};
-use crate::takeover::running::jvms;
-use crate::takeover::service::{Jvm, OldService, ServiceManager};
-use crate::takeover::steps::{Executor, UNIT};
+use crate::takeover::running::readable_jvms;
+use crate::takeover::service::{Jvm, OldService};
+use crate::takeover::steps::Executor;
 
 /// Only root may read the record: the environment variables and options of a JVM may contain secrets.
 const MODE: u32 = 0o600;
@@ -44,124 +37,6 @@ const MODE: u32 = 0o600;
 const PROGRAM: Duration = Duration::from_secs(30 * 60);
 /// The polling interval while a JVM shuts down. It is short because the node is down during this time.
 const PAUSE: Duration = Duration::from_millis(20);
-
-/// Returns the running services of this node that kafka-node did not start, in the order in which they start. `user` is
-/// the user that runs kafka-node.
-///
-/// # Errors
-/// One of the services cannot be taken over as it is: the reason, and what to do.
-pub fn old_services(
-    config: &Config,
-    root: &HostRoot,
-    programs: &mut dyn Programs,
-    user: &str,
-) -> Result<Vec<OldService>, String> {
-    let mut running = jvms(&root.root).map_err(|error| error.to_string())?;
-    let roles = config.this_node().roles;
-    running.retain(|jvm| roles.has(jvm.role) && !jvm.environment.contains_key(NODE_TAG));
-    running.sort_by_key(|jvm| jvm.role);
-    if let Some([one, other]) = running
-        .windows(2)
-        .find_map(|pair| <&[Jvm; 2]>::try_from(pair).ok().filter(|[one, other]| one.role == other.role))
-    {
-        return Err(format!(
-            "two instances of the same service run here, {one} and {other}: stop the one that kafka-node should not replace"
-        ));
-    }
-    running.into_iter().map(|jvm| service(config, root, programs, user, jvm)).collect()
-}
-
-fn service(
-    config: &Config,
-    root: &HostRoot,
-    programs: &mut dyn Programs,
-    user: &str,
-    jvm: Jvm,
-) -> Result<OldService, String> {
-    let enable = match &jvm.manager {
-        ServiceManager::Other(parent) => {
-            return Err(format!(
-                "{parent} runs {0} (pid {1}) and would restart it after a stop: stop and disable {0} in that process manager, then run: kafka-node setup --chown && systemctl enable --now {UNIT}",
-                jvm.role, jvm.pid
-            ));
-        }
-        ServiceManager::None => None,
-        ServiceManager::Unit(unit) => {
-            let enabled = programs.run(&["systemctl", "is-enabled", unit])?.out.trim() == "enabled";
-            let linked = fs::read_link(root.at(format!("/etc/systemd/system/{unit}")));
-            enabled.then(|| linked.map_or_else(|_| unit.clone(), |file| file.display().to_string()))
-        }
-    };
-    let text = fs::read(root.at(&jvm.properties))
-        .map_err(|error| format!("cannot read {}: {error}", jvm.properties.display()))?;
-    let properties = effective(&jvm, &text);
-    match config.kind {
-        ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => {}
-        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => check_kraft(config, root, &jvm, &properties)?,
-    }
-    let mut configured = data_directories(config, jvm.role);
-    let expected = configured.iter().filter(|(key, _)| *key != METADATA_LOG_DIR).map(|(_, path)| path.clone());
-    let mut data: Vec<PathBuf> = import::data(jvm.role, &properties).into_iter().map(PathBuf::from).collect();
-    let mut expected: Vec<PathBuf> = expected.collect();
-    data.sort();
-    expected.sort();
-    if data != expected {
-        let key = configured.first().map(|(key, _)| *key).unwrap_or_default();
-        let list =
-            |paths: &[PathBuf]| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-        return Err(format!(
-            "the data of {jvm} is in {}, but {key} is {}: correct {key}, or create the configuration with kafka-node import",
-            list(&data),
-            list(&expected)
-        ));
-    }
-    configured.extend(data_log_dir(config).filter(|_| jvm.role == Role::ZooKeeper));
-    if let Some((key, path)) = configured.iter().find(|(_, path)| jvm.user != user && root.is_system_directory(path)) {
-        return Err(format!(
-            "{key} {} is a system directory, whose owner takeover does not change: move the data to a directory below it",
-            path.display()
-        ));
-    }
-    let data = configured.into_iter().map(|(_, path)| root.behind_link(&path)).filter(|_| jvm.user != user).collect();
-    Ok(OldService { jvm, enable, data })
-}
-
-/// Refuses a configuration with which the node would not find its metadata log, or not join its quorum.
-fn check_kraft(config: &Config, root: &HostRoot, jvm: &Jvm, properties: &import::Effective) -> Result<(), String> {
-    let combined = import::is_combined(properties);
-    if combined != config.this_node().is_combined() {
-        let (runs, configured) = if combined { ("one JVM", "does not") } else { ("separate JVMs", "does") };
-        return Err(format!(
-            "{jvm} is set up for broker and controller in {runs}, but the configuration {configured} combine them on this node: correct [controller] combined and the [[node]], or create the configuration with kafka-node import"
-        ));
-    }
-    // The order of the log directories matters here, because the first one has the metadata log by default.
-    let metadata = PathBuf::from(import::data(Role::Controller, properties).concat());
-    if combined && metadata != config.controller.data_dir {
-        return Err(format!(
-            "the metadata log of {jvm} is in {}, but the configuration has it in {}: correct metadata.log.dir or the order of [kafka] log_dirs",
-            metadata.display(),
-            config.controller.data_dir.display()
-        ));
-    }
-    let logged = metadata_log::voters(&root.at(metadata.join(METADATA_LOG))).ok().flatten();
-    let mut voters: BTreeSet<i32> = logged.iter().flat_map(|log| &log.voters).map(|voter| voter.voter_id.0).collect();
-    if logged.is_some() && voters.is_empty() != (config.controller.quorum == QuorumKind::Static) {
-        let kind = if voters.is_empty() { "static" } else { "dynamic" };
-        return Err(format!("the metadata log of {jvm} shows a {kind} quorum: set [controller] quorum = \"{kind}\""));
-    }
-    if let Some(list) = properties.get(VOTERS).filter(|_| config.controller.quorum == QuorumKind::Static) {
-        voters.extend(list.split(',').filter_map(|voter| voter.trim().split_once('@')?.0.parse::<i32>().ok()));
-    }
-    // The safety check counts the configured controllers. With other voters it could allow a stop that ends the quorum.
-    let configured: BTreeSet<i32> = config.nodes_with(Role::Controller).map(|node| node.controller).collect();
-    if !voters.is_empty() && voters != configured {
-        return Err(format!(
-            "{jvm} has the voters {voters:?}, but the configuration has the controllers {configured:?}: correct the [[node]]s, or import on every node and join the files"
-        ));
-    }
-    Ok(())
-}
 
 /// The real machine. Tests of the steps use a simulated one.
 #[derive(Clone, Debug)]
@@ -185,9 +60,9 @@ impl Machine {
 }
 
 /// The pid of an old service if it runs, even if it was restarted since the record was written.
-fn running_pid(jvm: &Jvm) -> Result<Option<i32>, String> {
+fn running_pid(jvm: &Jvm) -> Option<i32> {
     let same = |other: &Jvm| (other.role, &other.properties) == (jvm.role, &jvm.properties);
-    Ok(jvms(Path::new("/")).map_err(|error| error.to_string())?.into_iter().find(same).map(|jvm| jvm.pid))
+    readable_jvms(Path::new("/")).into_iter().find(same).map(|jvm| jvm.pid)
 }
 
 impl Executor for Machine {
@@ -206,8 +81,24 @@ impl Executor for Machine {
         if answer.is_ok() { Ok(()) } else { Err(format!("{}: {}", command.join(" "), answer.summary())) }
     }
 
+    fn set_drop_in(&mut self, path: &Path, text: Option<&str>) -> Result<(), String> {
+        let directory = path.parent().unwrap_or(path);
+        let Some(text) = text else {
+            remove_file(path).map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+            // It stays if it has other drop-ins.
+            let _ = fs::remove_dir(directory);
+            return Ok(());
+        };
+        let create = || {
+            fs::create_dir(directory).and_then(|()| fs::set_permissions(directory, fs::Permissions::from_mode(0o755)))
+        };
+        let written = if directory.is_dir() { Ok(()) } else { create() };
+        let written = written.and_then(|()| write_whole(path, text.as_bytes(), 0o644, Durability::PowerCut));
+        written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
+
     fn stop_jvm(&mut self, jvm: &Jvm) -> Result<(), String> {
-        let Some(pid) = running_pid(jvm)? else { return Ok(()) };
+        let Some(pid) = running_pid(jvm) else { return Ok(()) };
         // Ignore an error: the JVM may have exited in the meantime.
         let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
         let until = Deadline::after(self.grace);
@@ -225,7 +116,7 @@ impl Executor for Machine {
     }
 
     fn start_jvm(&mut self, jvm: &Jvm) -> Result<(), String> {
-        if running_pid(jvm)?.is_some() {
+        if running_pid(jvm).is_some() {
             return Ok(());
         }
         let describe = |error: std::io::Error| format!("cannot start {}: {error}", jvm.role);
@@ -305,7 +196,7 @@ pub fn delete_record(state_dir: &Path) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::fs::symlink;
 
     use super::*;
     use crate::takeover::command::recognized;
@@ -340,11 +231,11 @@ mod tests {
             assert!(!until.is_over(), "{:?}", fs::read_to_string(&jvm.output));
             sleep(PAUSE);
         }
-        let pid = running_pid(&jvm).expect("seen").expect("alive");
+        let pid = running_pid(&jvm).expect("alive");
         machine.start_jvm(&jvm).expect("it runs already");
-        assert_eq!(running_pid(&jvm), Ok(Some(pid)), "a second one was started");
+        assert_eq!(running_pid(&jvm), Some(pid), "a second one was started");
         machine.stop_jvm(&jvm).expect("ended");
-        assert_eq!(running_pid(&jvm), Ok(None));
+        assert_eq!(running_pid(&jvm), None);
         machine.stop_jvm(&jvm).expect("it has ended already");
     }
 
@@ -352,7 +243,8 @@ mod tests {
     fn the_record_is_believed_only_where_nobody_else_could_write_it() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(read_record(dir.path()), Ok(Vec::new()));
-        let old = [OldService { jvm: jvm(dir.path()), enable: Some("kafka.service".to_owned()), data: vec![] }];
+        let old =
+            [OldService { jvm: jvm(dir.path()), enable: Some("kafka.service".to_owned()), data: vec![], ties: None }];
         write_record(dir.path(), &old).expect("written");
         assert_eq!(read_record(dir.path()).as_deref(), Ok(&old[..]));
         let text = fs::read_to_string(dir.path().join(TAKEOVER_RECORD)).expect("text");

@@ -4,6 +4,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::path::Path;
+
 use crate::checks::{Finding, Weight, service_user, surroundings};
 use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::cluster::preconditions::logins::keytabs;
@@ -21,15 +23,18 @@ use crate::model::Role;
 use crate::model::settings::{Levels, Resource};
 use crate::preflight::{self, Examiner, Occasion, plan_here};
 use crate::report::ask;
+use crate::takeover::compare::{NewProcess, changes};
 use crate::takeover::import::effective;
+use crate::takeover::import::logging::READERS;
 use crate::takeover::irreversible::{forgotten, of_takeover, of_way_back};
 use crate::takeover::procedure::Facts;
 use crate::takeover::readers::Readers;
 use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::steps::UNIT;
 
-use super::act::{old_services, read_record};
-use super::changes;
+use super::act::read_record;
+use super::obstacles;
+use super::old::{add_ties, old_services};
 
 /// What would be different under kafka-node.
 pub(crate) struct Preview {
@@ -52,8 +57,10 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
     let user = service_user(&surroundings::unit(&root))
         .ok_or_else(|| format!("{UNIT} does not exist or has no User=: install the kafka-node package first"))?;
     let unchanged = |error| format!("nothing was changed: {error}");
-    let recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
-    let running = old_services(config, &root, &mut SystemPrograms(CLUSTER_TIMEOUT), &user).map_err(unchanged)?;
+    let mut systemd = SystemPrograms(CLUSTER_TIMEOUT);
+    let mut recorded = read_record(&config.paths.state_dir).map_err(unchanged)?;
+    let mut running = old_services(config, &root, &mut systemd, &user).map_err(unchanged)?;
+    add_ties(&root, &mut systemd, &mut Vec::from_iter(recorded.iter_mut().chain(&mut running))).map_err(unchanged)?;
     let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
     Ok(Facts { recorded, running, supervised, user })
 }
@@ -120,13 +127,25 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
     let (mut findings, plan) = examine(config.clone(), &access(), None);
     let mut changed = Vec::new();
     if let Some(plan) = plan {
-        let limit = SystemPrograms(CLUSTER_TIMEOUT).run(&["systemctl", "show", "--property=LimitNOFILE", UNIT]);
+        let mut systemd = SystemPrograms(CLUSTER_TIMEOUT);
+        let limit = systemd.run(&["systemctl", "show", "--property=LimitNOFILE", UNIT]);
         let limit = limit.map(|answer| answer.out.trim().replace("LimitNOFILE=", "")).unwrap_or_default();
-        for service in running {
-            let Some(spec) = plan.service(service.jvm.role) else { continue };
-            let properties = std::fs::read(&service.jvm.properties).unwrap_or_default();
-            changed.push((service.jvm.clone(), changes(spec, &service.jvm, properties, user, &limit)));
+        let replaced = Vec::from_iter(running.iter().filter_map(OldService::unit));
+        let resolve = |path: &Path| std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        for service @ OldService { jvm, .. } in running {
+            let Some(spec) = plan.service(jvm.role) else { continue };
+            let properties = std::fs::read(&jvm.properties).unwrap_or_default();
+            let mut lines = changes(spec, &NewProcess { user, open_files: &limit }, (jvm, properties), &resolve);
+            let around = crate::takeover::surroundings::of(Path::new("/"), jvm, &replaced);
+            let readers = config.log4j(jvm.role).map(|_| (READERS.0.to_owned(), READERS.1.to_owned()));
+            lines.extend(
+                around.differences(jvm).into_iter().chain(readers).map(|(what, why)| format!("{what}\n      {why}")),
+            );
+            findings.extend(obstacles::of_unit(config, service, &around));
+            changed.push((jvm.clone(), lines));
         }
+        findings.extend(obstacles::idle_units(config, running, &mut systemd));
+        findings.extend(obstacles::closed_logs(&plan, running, user));
         findings.extend(preflight::examine(&plan, Occasion::Takeover, &Examiner::outside(ask_directly)));
     }
     // Root has read them. A failure of runuser itself has a message, and proves nothing.

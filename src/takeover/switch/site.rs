@@ -105,7 +105,9 @@ impl<O: Operator> Site for Node<'_, O> {
                 self.lock(async |_, permission, _| permission.acquire(REASON, async || Ok(()), |_| Ok(())).await)
             }
             Effect::WithdrawLock => self.with_store(async |store, _| release_lock(config, store).await),
-            Effect::WriteRecord(old) => write_record(&config.paths.state_dir, old).map_err(Failure::Error),
+            Effect::WriteRecord(old) | Effect::UpdateRecord(old) => {
+                write_record(&config.paths.state_dir, old).map_err(Failure::Error)
+            }
             Effect::Step(step) => step.perform(&mut Machine::of(config)).map_err(Failure::Error),
             Effect::AwaitKafkaNode => self.wait(async |_, operator| await_kafka_node(config, operator).await),
             Effect::AwaitOld => self.wait(async |_, operator| {

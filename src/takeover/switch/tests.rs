@@ -1,48 +1,9 @@
-//! What a takeover says about the changes for a service, and about the health of the node.
+//! What a takeover says about the ensemble, and about the health of the node.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-
-use crate::model::{BrokerId, NodeName, QuorumRole, Role, Roles};
-use crate::takeover::command::recognized;
+use crate::model::{BrokerId, NodeName, QuorumRole, Role};
+use crate::takeover::import::is_same;
 
 use super::*;
-
-#[test]
-fn what_changes_for_a_jvm_is_said_and_nothing_else() {
-    use crate::plan::{Reasoned, RenderedFile};
-    let arg = |text: &str| Reasoned { text: text.to_owned(), why: String::new() };
-    let file = |path: &str, text: &str| RenderedFile { path: path.into(), text: text.to_owned() };
-    let args = ["-Xmx1G", "-XX:+ExitOnOutOfMemoryError", "-cp", "/opt/kafka/libs/*", "kafka.Kafka", "/run/s"];
-    let spec = ServiceSpec {
-        roles: Roles::only(Role::Kafka),
-        program: "/bin/java".into(),
-        args: args.map(arg).to_vec(),
-        environment: vec![],
-        directory: PathBuf::new(),
-        files: vec![file("/run/s", "broker.id=1\nlisteners=A://0.0.0.0:1\nx=2\n"), file("/run/log4j", "a=b\n")],
-        identity: Vec::new(),
-        probe_address: String::new(),
-        main_class: "kafka.Kafka",
-        proof_args: vec![],
-    };
-    let words = ["/bin/java", "-Xmx1g", "kafka.Kafka", "/etc/server.properties"].map(str::to_owned);
-    let mut old = recognized(&words, Path::new("/"), BTreeMap::new(), &mut |_| None).expect("a broker");
-    (old.user, old.open_files) = ("root".to_owned(), 1024);
-    old.args.extend(["-server", "-Dmine=1"].map(str::to_owned));
-    old.overrides.push(("x".to_owned(), "3".to_owned()));
-    let properties = b"broker.id=1\nlisteners=A://:1\nx=2\nnum.partitions=1\nnum.partitions.mine=1".to_vec();
-    assert_eq!(
-        changes(&spec, &old, properties, "kafka", "262144"),
-        [
-            "user: root -> kafka",
-            "open files: 1024 -> 262144",
-            "command line: -Dmine=1 -> not set",
-            "num.partitions.mine: 1 -> not set",
-            "x: 3 -> 2"
-        ]
-    );
-}
 
 #[test]
 fn an_ensemble_is_the_same_however_often_this_node_stands_in_it() {

@@ -45,7 +45,7 @@ fn held(seen: &mut ServiceFacts, listener: &str, command: &[&str]) {
     seen.own_addresses = vec![("kafkanode1".into(), OwnAddress::Up("10.0.2.4".parse().expect("an address")))];
     let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
     let holder = (!command.is_empty()).then_some((7, command));
-    seen.listeners = vec![Listener { address: listener.parse().expect("an address"), port: 2181, holder }];
+    seen.listeners = vec![Listener { address: listener.parse().expect("an address"), port: 2181, holder, unit: None }];
 }
 
 fn defect(seen: &mut ServiceFacts, defect: Defect, files: &[&str]) {

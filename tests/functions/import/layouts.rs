@@ -36,6 +36,7 @@ fn every_layout_is_imported() {
             let is_known = [&ended.out, &ended.err, STOCK_OPTIONS]
                 .iter()
                 .any(|text| text.to_lowercase().contains(&option.to_lowercase()));
+            let is_known = is_known || option.contains("=config/") && ended.out.contains("=/opt/kafka/config/");
             let is_known = is_known || option.starts_with("-Xms") || option.starts_with("-Dcom.sun");
             refused.extend((!is_known).then(|| format!("{name} has no word for {option}")));
         }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kafka_node::takeover::running::jvms;
+use kafka_node::takeover::running::{jvms, readable_jvms};
 use kafka_node::takeover::service::ServiceManager;
 
 use super::tree::Tree;
@@ -97,15 +97,20 @@ fn a_jvm_in_another_root_directory_is_refused() {
 }
 
 #[test]
+fn a_jvm_in_a_container_is_not_ours() {
+    let jvm = "java\nkafka.Kafka\n/a\n";
+    let tree = Tree::unpacked(&format!("=== proc/812\n{jvm}=== proc/813\n{jvm}=== proc/813/root -> /\n"));
+    let found = jvms(&tree.at("")).expect("all is readable");
+    assert_eq!(Vec::from_iter(found.iter().map(|jvm| jvm.pid)), [812]);
+}
+
+#[test]
 fn a_process_is_found_until_it_exits() {
     let mut command = Command::new("/bin/sh");
     // The shell waits for a line that never arrives, and exits at the latest when the test ends.
     command.arg0("java").args(["-c", "read line", "kafka.Kafka", "server.properties"]).current_dir("/usr");
     let mut child = command.env("MARK", "x=y").stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("a shell");
-    let find = || {
-        let found = jvms(Path::new("/")).expect("our own can be read");
-        found.into_iter().find(|jvm| u32::try_from(jvm.pid) == Ok(child.id()))
-    };
+    let find = || readable_jvms(Path::new("/")).into_iter().find(|jvm| u32::try_from(jvm.pid) == Ok(child.id()));
     // The kernel shows the command line of a process only a moment after its start.
     let until = Instant::now() + Duration::from_secs(60);
     let jvm = loop {

@@ -149,7 +149,10 @@ fn settings_that_only_the_old_unit_has_are_reported() {
          === var/lib/private/kafka/x\n=== var/lib/kafka -> private/kafka\n"
     ));
     let ended = tree.import(&[]);
-    for words in ["kafka.service has NoExecPaths=/srv, CPUQuota=200%\n", "the data of kafka in /var/lib/kafka\n"] {
+    for words in [
+        "kafka.service has StateDirectory=kafka, NoExecPaths=/srv, CPUQuota=200%\n",
+        "the data of kafka in /var/lib/kafka\n",
+    ] {
         assert!(ended.code == 0 && ended.err.contains(words), "{words}: {}", ended.shown());
     }
     assert!(!ended.err.contains("runs as"), "{}", ended.shown());

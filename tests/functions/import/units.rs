@@ -29,6 +29,12 @@ const UNITS: &[Unit] = &[
         &[],
         "heap = \"5g\"",
     ),
+    ("Environment=\"EXTRA_ARGS=-name k -loggc -Da=b\"\nExecStart=START", &[], "jvm_options = [\"-Da=b\"]\n"),
+    (
+        "Environment=PATH=/opt/jdk/bin:/usr/bin\nExecStart=START",
+        &[("opt/jdk/bin/java", ""), ("opt/jdk/release", "JAVA_VERSION=\"11.0.2\"")],
+        "home = \"/opt/jdk\"",
+    ),
     // ExecStart=: systemd.service(5).
     ("ExecStart=/bin/false\nExecStart=\nExecStart=-START", &[], "id = 7"),
     ("ExecStart=@/opt/kafka/bin/kafka-server-start.sh kafka /etc/kafka/a.properties", &[], "id = 7"),

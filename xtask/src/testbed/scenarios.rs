@@ -48,7 +48,7 @@ const DIAGNOSTIC_COMMANDS: [&str; 5] = [
 pub type Scenario = (&'static str, u64, fn(&Bed<'_>) -> Result<String>);
 
 /// All scenarios in the order in which they run. The first one needs a fresh bed, the last one removes kafka-node.
-const ALL: [Scenario; 53] = [
+const ALL: [Scenario; 54] = [
     ("install", 420, unit::install),
     ("status", 180, unit::status),
     ("start", 600, unit::start),
@@ -67,6 +67,7 @@ const ALL: [Scenario; 53] = [
     ("roll-reboot", 900, rolling::roll_reboot),
     ("reboots-at-once", 600, rolling::reboots_at_once),
     ("reboot-denied", 480, rolling::reboot_denied),
+    ("reboot-after-crash", 480, rolling::reboot_after_crash),
     ("holder-gone", 600, rolling::holder_gone),
     ("holder-killed", 480, rolling::holder_killed),
     ("power-down", 900, rolling::power_down),

@@ -6,6 +6,7 @@
 
 use crate::config::{self, is_secret, without_loopback};
 use crate::model::Role;
+use crate::plan::java_flags::best_known;
 use crate::plan::properties::parse;
 use crate::plan::{HostFacts, Java, KafkaInstall, Plan, ServiceSpec, make};
 
@@ -219,13 +220,14 @@ impl<'a> Import<'a> {
             }
         });
         let config = config.ok()?;
+        let major = best_known(self.found.release.as_deref());
         let facts = HostFacts {
             // If the memory size is unknown, assume 1 TiB, so that no heap is too large.
             memory: self.found.memory.unwrap_or(1 << 40),
             cgroup_memory: None,
-            cores: 1,
-            java: Java { home: "/".into(), version: "11".to_owned(), major: 11, found: String::new() },
-            kafka: KafkaInstall::default(),
+            cores: self.found.cores.max(1),
+            java: Java { home: "/".into(), version: major.to_string(), major, found: String::new() },
+            kafka: KafkaInstall { kafka: self.found.release.clone(), ..KafkaInstall::default() },
             user: String::new(),
             environment: Vec::new(),
         };
@@ -326,12 +328,16 @@ impl<'a> Import<'a> {
             let may_have_note = role == Role::Controller || INTERNAL_TOPICS.iter().any(|(name, _)| name == key);
             may_have_note && self.notes.iter().any(|note| note.key == labelled(role, key))
         };
-        let new =
-            planned.keys().filter(|key| !file.contains_key(*key) && !key.starts_with("server.") && !is_reported(key));
-        let new: Vec<&str> = new.map(String::as_str).collect();
-        if !new.is_empty() {
-            let why = "kafka-node adds these properties at each start, so the configuration does not need them; kafka-node plan shows the values with their reasons";
-            self.note(NoteKind::LeftOut, "", format!("new properties ({role}): {}", new.join(", ")), why);
+        let new = planned.iter().filter(|(key, _)| !file.contains_key(*key) && !is_reported(key));
+        // These only spell out what the old service has assumed.
+        let is_implied = |(key, value): &(&String, &String)| {
+            matches!(known(&format!("{role} {key}={value}")), Some(("same" | "covered", _) | (_, DEFAULT)))
+                || INTERNAL_TOPICS.iter().any(|(name, default)| name == key && default.to_string() == **value)
+                || *key == "listener.security.protocol.map"
+        };
+        for (key, value) in Vec::from_iter(new.filter(|pair| !is_implied(pair))) {
+            let why = "new: kafka-node adds these properties at each start, and kafka-node plan shows the reasons. A line of your own in the configuration takes precedence";
+            self.warn(format!("{} ({role})", shown(key, value)), why);
         }
     }
 }

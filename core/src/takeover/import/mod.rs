@@ -10,10 +10,13 @@
 mod broker;
 pub mod controller;
 mod draft;
+pub mod environment;
 mod join;
 pub mod jvms;
 mod lines;
+pub mod logging;
 mod nodes;
+pub mod options;
 pub mod properties;
 pub mod scripts;
 mod shell;
@@ -30,6 +33,7 @@ use crate::config::{HIDDEN, may_show};
 use crate::model::Role;
 
 use super::service::Jvm;
+use super::surroundings::Surroundings;
 
 use draft::Draft;
 
@@ -69,8 +73,11 @@ pub struct Service {
     pub voters: Option<Vec<Voter>>,
     /// `text` was modified after the service had started.
     pub changed: bool,
-    /// The log4j file contains lines that neither Kafka nor ZooKeeper ships, whatever its path is.
-    pub own_log4j: bool,
+    /// The text of its log4j file, if that exists.
+    pub log4j_text: Option<String>,
+    /// The home of its Java, if the operator has named it, or kafka-node would choose another one.
+    pub java: Option<String>,
+    pub surroundings: Surroundings,
 }
 
 /// A voter in a metadata log.
@@ -96,6 +103,10 @@ pub struct Found {
     pub addresses: Vec<IpAddr>,
     /// Memory in bytes, if known.
     pub memory: Option<u64>,
+    /// The number of processors; 0 if unknown.
+    pub cores: u32,
+    /// The release of Kafka in the installation of the broker or controller.
+    pub release: Option<String>,
     pub warnings: Vec<Warning>,
 }
 

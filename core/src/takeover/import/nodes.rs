@@ -207,6 +207,10 @@ impl Import<'_> {
             let why = "import assumes that the other controllers are combined too, and that there are no other brokers; to verify that, import on every node, and merge the files with kafka-node import --join";
             self.note(NoteKind::ByNode, "", "broker and controller in one JVM", why);
         }
+        if members.len() == 1 && found.is_mine(me.address()) {
+            let why = "the node does not start under another host name: if the name can change, set the key \"address\" of the [[node]] to a fixed address of this machine";
+            self.warn(format!("the only node has the host name {} as its address", me.address()), why);
+        }
         if !found.is_mine(&me.name) {
             let what = format!("the host name of this machine is {host_name}, but its [[node]] is {}", me.name);
             let why = format!(

@@ -1,7 +1,9 @@
 //! The properties of a service as Kafka or ZooKeeper reads them.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use crate::config::is_secret;
 use crate::model::Role;
 use crate::plan::properties::parse;
 use crate::takeover::command::absolute;
@@ -87,4 +89,68 @@ pub fn data(role: Role, properties: &Effective) -> Vec<&str> {
     };
     let value = keys.iter().find_map(|key| properties.get(*key));
     value.map_or(default, String::as_str).split(',').take(most).collect()
+}
+
+/// What a path leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    File,
+    Directory,
+    Missing,
+}
+
+/// Makes each relative path in an option, or in the `text` of the property `key`, absolute. A word counts as a path if it
+/// has the form of one, and exists in the working `directory`. Of a log or dump that an option names, only the
+/// directory must exist.
+pub fn with_absolute_paths(key: &str, text: &str, directory: &Path, entry: &dyn Fn(&Path) -> Entry) -> String {
+    let is_separator = |c: char| c.is_whitespace() || "=:,;\"'{}".contains(c);
+    let mut result = String::new();
+    for part in text.split_inclusive(is_separator) {
+        let word = part.trim_end_matches(is_separator);
+        let name = if result.is_empty() { key } else { &result }.trim_end_matches('=').to_lowercase();
+        let is_named = ["dir", "path", "file", "location"].iter().any(|end| name.ends_with(end));
+        let has_form =
+            !word.is_empty() && !word.starts_with(['/', '-', '$']) && (is_named || word.contains(['/', '.']));
+        let path = absolute(directory, word);
+        let is_path = has_form
+            && match entry(&path) {
+                Entry::File => true,
+                Entry::Directory => !is_secret(key) && (is_named || word.contains('/')),
+                Entry::Missing => {
+                    text.starts_with("-X") && word.contains('/') && path.parent().map(entry) == Some(Entry::Directory)
+                }
+            };
+        result += &if is_path { part.replacen(word, &path.display().to_string(), 1) } else { part.to_owned() };
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_words_that_are_files_become_absolute_paths() {
+        let entry = |path: &Path| match path.to_str() {
+            Some("/k" | "/k/logs" | "/k/conf") => Entry::Directory,
+            Some("/k/conf/a.jks" | "/k/agent.jar" | "/k/LICENSE") => Entry::File,
+            _ => Entry::Missing,
+        };
+        for (key, text, expected) in [
+            ("", "-javaagent:agent.jar=7071:conf/a.jks", "-javaagent:/k/agent.jar=7071:/k/conf/a.jks"),
+            ("", "-XX:HeapDumpPath=logs", "-XX:HeapDumpPath=/k/logs"),
+            ("", "-Xlog:safepoint:file=logs/s.log:time", "-Xlog:safepoint:file=/k/logs/s.log:time"),
+            ("", "-Duser.timezone=Europe/Oslo", ""),
+            ("", "-Dmode=logs", ""),
+            ("ssl.keystore.location", "./conf/a.jks", "/k/conf/a.jks"),
+            ("ssl.key.password", "${file:conf/a.jks:key}", "${file:/k/conf/a.jks:key}"),
+            ("ssl.key.password", "./", ""),
+            ("ssl.key.password", "LICENSE", ""),
+            ("zookeeper.connect", "a.example:2181/conf", ""),
+            ("a.separator", ".", ""),
+        ] {
+            let expected = if expected.is_empty() { text } else { expected };
+            assert_eq!(with_absolute_paths(key, text, Path::new("/k"), &entry), expected);
+        }
+    }
 }

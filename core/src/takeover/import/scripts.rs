@@ -1,6 +1,7 @@
 //! Knows the stock start scripts of Kafka and ZooKeeper, and the Java command line that each script runs. `unit` and
 //! `shell` call it.
 
+use std::iter::Peekable;
 use std::path::Path;
 
 use crate::takeover::command::{absolute, main_role};
@@ -38,6 +39,14 @@ const OTHER_SUBCOMMANDS: [&str; 5] = ["status", "stop", "version", "upgrade", "p
 pub(super) fn is_start(name: &str, arguments: &[String]) -> bool {
     let is_other = arguments.iter().any(|word| OTHER_SUBCOMMANDS.contains(&word.as_str()));
     SCRIPTS.iter().any(|(script, ..)| *script == name) && !(name == "zkServer.sh" && is_other)
+}
+
+/// Whether the command of a unit only starts or stops a service: it is Java, `kill`, or a stock script.
+pub fn is_plain(command: &str) -> bool {
+    let program =
+        base(command.trim_start_matches(['-', '@', '+', '!', ':']).split_whitespace().next().unwrap_or_default());
+    let start = program.replace("-stop", "-start");
+    ["java", "kill"].contains(&program) || SCRIPTS.iter().any(|(script, ..)| *script == start)
 }
 
 /// Whether the text contains the name of a start script or of a main class.
@@ -82,9 +91,7 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
             shell.environment.insert("SERVER_JVMFLAGS".to_owned(), format!("-Xmx{megabytes}m {flags}"));
         }
     } else {
-        while let Some(option) = rest.next_if(|word| ["-daemon", "-loggc", "-name"].contains(word)) {
-            rest.next_if(|_| option == "-name");
-        }
+        skip_own_options(&mut rest);
         if class.is_empty() {
             class = rest.next()?.to_owned();
             main_role(&class)?;
@@ -96,6 +103,11 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
     // Like the shell, split the options at whitespace and keep quotes.
     let options = OPTIONS.split(' ').filter_map(|name| environment.get(name));
     line.extend(options.flat_map(|options| options.split_whitespace()).map(str::to_owned));
+    // Kafka's start scripts pass these words to `kafka-run-class.sh`, which takes its own options and leaves the others.
+    let extra = environment.get("EXTRA_ARGS").filter(|_| name.contains("server-start"));
+    let mut extra = extra.into_iter().flat_map(|words| words.split_whitespace()).peekable();
+    skip_own_options(&mut extra);
+    line.extend(extra.map(str::to_owned));
     if let Some(port) = environment.get("JMX_PORT") {
         let jmx = "-Dcom.sun.management.jmxremote";
         line.push(format!("{jmx}.port={port}"));
@@ -110,4 +122,11 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
     line.extend(["-cp".to_owned(), class_path.join(":"), class, properties]);
     line.extend(rest.map(str::to_owned));
     Some(line)
+}
+
+/// Skips the options of `kafka-run-class.sh`.
+fn skip_own_options<'a>(words: &mut Peekable<impl Iterator<Item = &'a str>>) {
+    while let Some(option) = words.next_if(|word| ["-daemon", "-loggc", "-name"].contains(word)) {
+        words.next_if(|_| option == "-name");
+    }
 }

@@ -33,7 +33,7 @@ const OTHERS: &str = "exporter connect mirror rest registry ksql manager -ui ui-
 /// Returns what the unit `name` starts. `read` returns the text of a file. Files that the unit requires but that do not
 /// exist are added to `needs`.
 pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBuf>) -> Starts {
-    let settings = settings(name, text);
+    let settings = settings(name, text, "[Service]");
     let values =
         |key: &'static str| settings.iter().filter(move |(name, _)| name == key).map(|(_, value)| value.as_str());
     let last = |key| values(key).next_back().filter(|value| !value.is_empty());
@@ -122,14 +122,14 @@ pub fn is_named(unit: &str, command: &str) -> bool {
         && !is_other(base(&program))
 }
 
-/// The settings in the `[Service]` section, with specifiers expanded. An empty value removes the earlier values of the
+/// The settings in a `section`, with specifiers expanded. An empty value removes the earlier values of the
 /// same setting.
-pub fn settings(name: &str, text: &str) -> Vec<(String, String)> {
-    let (mut settings, mut is_service) = (Vec::<(String, String)>::new(), true);
+pub fn settings(name: &str, text: &str, section: &str) -> Vec<(String, String)> {
+    let (mut settings, mut is_within) = (Vec::<(String, String)>::new(), false);
     for (_, line) in unit_lines(text) {
         if line.starts_with('[') {
-            is_service = line == "[Service]";
-        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_service) {
+            is_within = line == section;
+        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_within) {
             let (key, value) = (key.trim_end(), value.trim());
             match value {
                 "" => settings.retain(|(name, _)| name != key),

@@ -101,6 +101,30 @@ pub fn reboot_denied(bed: &Bed<'_>) -> Result<String> {
     Ok(format!("STATUS: {status}; rebooted {} after the third broker's start", seconds(went)))
 }
 
+/// The reboot begins between a crash of the supervisor and its restart, while another broker is down.
+pub fn reboot_after_crash(bed: &Bed<'_>) -> Result<String> {
+    let (node, third) = (bed.node(2), bed.node(3));
+    third.systemctl("stop")?;
+    let jvms = node.all_jvms()?;
+    // The pause before the restart must outlast the next commands. The reboot removes the drop-in.
+    let directory = "/run/systemd/system/kafka-node.service.d";
+    node.shell(&format!(
+        "mkdir -p {directory} && printf '[Service]\\nRestartSec=600\\n' >{directory}/late.conf && systemctl daemon-reload && \
+         systemctl kill --kill-who=main --signal=KILL kafka-node"
+    ))?;
+    bed.wait("the pause before the restart", || {
+        node.shell("systemctl show -p SubState kafka-node | grep auto-restart")
+    })?;
+    let boot = node.begin_reboot()?;
+    let waits = format!("journalctl --no-pager -b -o cat | grep 'not safe to stop yet.*{third}'");
+    let said = bed.wait("the sweep to name the node that it waits for", || node.shell(&waits))?;
+    node.same_jvms(&jvms)?;
+    third.systemctl("start")?;
+    node.rebooted(boot)?;
+    bed.in_sync()?;
+    Ok(said.trim().to_owned())
+}
+
 /// The smallest number of live brokers at any time since then, from the logs of the controllers. Fails if it is below
 /// two.
 fn fewest_live(bed: &Bed<'_>, since: u64) -> Result<usize> {

@@ -111,7 +111,8 @@ const MAKE: &str = "\
 set -e
 id USER >/dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin USER
 cd /mnt/share/$(hostname)
-mkdir -p BIN CONFIG /opt/kafka/logs DATA/zookeeper DATA/kafka
+mkdir -p BIN CONFIG /opt/kafka/logs DATA/zookeeper DATA/kafka DATA/volume
+[ ! -f disk.service ] || { install -m 0644 *.service /etc/systemd/system/ && systemctl daemon-reload && systemctl start disk; }
 install -m 0644 *.properties CONFIG/
 install -m 0755 *.sh BIN/
 [ ! -f myid ] || install -m 0644 myid DATA/zookeeper/
@@ -120,7 +121,7 @@ install -m 0755 *.sh BIN/
 chown -R USER: /opt/kafka/logs DATA/zookeeper DATA/kafka
 ";
 /// Starts the services as systemd units, or from a script that exits.
-const START: &str = "install -m 0644 *.service /etc/systemd/system/ && systemctl daemon-reload && systemctl enable --now *.service 2>&1";
+const START: &str = "systemctl enable --now app.service $(ls | grep 'kafka.service\\|zookeeper.service') 2>&1";
 const START_BY_HAND: &str = "\
 cd CONFIG
 for service in zookeeper kafka; do
@@ -137,6 +138,14 @@ systemctl is-enabled PREFIXzookeeper PREFIXkafka 2>/dev/null || true";
 const SIDES: &str = "\
 systemctl is-enabled kafka-node; systemctl is-active kafka-node; pgrep -x java | xargs -I{} readlink /proc/{}/cwd | grep -vc /var/lib/kafka-node
 systemctl is-enabled --quiet PREFIXkafka && echo old-enabled || echo old-disabled";
+/// A unit that only the broker's unit starts, and that mounts its log directory.
+const DISK: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/mount --bind DATA/volume DATA/kafka\n";
+/// An application that stops with the broker's unit, and starts it.
+const APP: &str = "[Unit]\nRequires=PREFIXkafka.service\nAfter=PREFIXkafka.service\n\n[Service]\nExecStart=/bin/sleep 100000\n\n\
+                   [Install]\nWantedBy=multi-user.target\n";
+/// Lists what remains of kafka-node.
+const REMAINS: &str = "systemctl list-units --no-legend --state=active 'kafka-node*'; \
+                       find /etc/systemd/system -name kafka-node.conf -o -name takeover.conf";
 
 pub fn tarball(bed: &Bed<'_>) -> Result<String> {
     TARBALL.moves(bed, |_| Ok(()))
@@ -267,8 +276,14 @@ impl ClusterLayout {
         let (log4j, settings) = stock::log4j(&jars);
         write(log4j, settings.to_owned())?;
         let after = format!("Requires={0}zookeeper.service\nAfter={0}zookeeper.service\n", self.prefix);
+        let after = if self.quorum == Quorum::Beside { &after } else { "" };
+        let after = format!("{after}Requires=disk.service\nAfter=disk.service\n");
+        if self.user(node) != BY_HAND {
+            write("disk.service", self.line(node, DISK))?;
+            write("app.service", self.line(node, APP))?;
+        }
         let services = [
-            ("kafka", "kafkaServer", "384M", "kafka.Kafka", if self.quorum == Quorum::Beside { &after } else { "" }),
+            ("kafka", "kafkaServer", "384M", "kafka.Kafka", after.as_str()),
             ("zookeeper", "zookeeper", "128M", "org.apache.zookeeper.server.quorum.QuorumPeerMain", ""),
         ];
         for (service, name, heap, main, after) in &services[..self.jvms()] {
@@ -306,10 +321,9 @@ impl ClusterLayout {
         let units = [format!("{}kafka", self.prefix), zookeeper];
         let units: Vec<&str> = units[..self.jvms()].iter().map(String::as_str).collect();
         units.iter().try_for_each(|unit| first.command(&["systemctl", "stop", unit]).map(|_| ()))?;
-        first.command(&[&["systemctl", "start"], units.as_slice()].concat())?;
+        first.command(&[&["systemctl", "start", "app"], units.as_slice()].concat())?;
         brokers_in_sync(bed)?;
         times.push(format!("restart with its own units {}", seconds(begun.elapsed())));
-        let jvms = units.len();
         for back in [false, true] {
             let command = [&["kafka-node", "takeover", "--yes"][..], if back { &["--back"] } else { &[] }].concat();
             for node in bed.nodes() {
@@ -325,21 +339,39 @@ impl ClusterLayout {
                 let last = said.lines().last().unwrap_or_default().trim().to_owned();
                 note(format!("{node} {last}"));
                 times.push(format!("{node} {last}"));
-                let seen = node.shell(&self.line(node, SIDES))?.split_whitespace().collect::<Vec<_>>().join(" ");
-                // Without units, the old services do not start at boot.
-                let sides = match (back, self.user(node)) {
-                    (false, _) => "enabled active 0 old-disabled".to_owned(),
-                    (true, BY_HAND) => format!("disabled inactive {jvms} old-disabled"),
-                    (true, _) => format!("disabled inactive {jvms} old-enabled"),
-                };
-                ensure!(seen == sides, "{node}: expected {sides}, found {seen}");
+                self.runs_on_one_side(node, back)?;
                 load.await_more(100, bed.left())?;
             }
             if !back {
+                note(format!("rebooting {first}, whose application asks for the old unit"));
+                first.safe_to_stop()?;
+                first.rebooted(first.begin_reboot()?)?;
+                bed.in_sync()?;
+                self.runs_on_one_side(first, back)?;
                 between(bed)?;
             }
         }
         brokers_in_sync(bed)
+    }
+
+    /// Checks that only kafka-node is enabled and runs, or after the way `back` only the old services; and that the
+    /// application runs.
+    fn runs_on_one_side(&self, node: Node<'_>, back: bool) -> Result<()> {
+        let has_units = self.user(node) != BY_HAND;
+        if has_units {
+            node.bed.wait("the application", || node.command(&["systemctl", "is-active", "app"]))?;
+        }
+        let seen = node.shell(&self.line(node, SIDES))?.split_whitespace().collect::<Vec<_>>().join(" ");
+        // Without units, the old services do not start at boot.
+        let sides = match (back, has_units) {
+            (false, _) => "enabled active 0 old-disabled".to_owned(),
+            (true, false) => format!("disabled inactive {} old-disabled", self.jvms()),
+            (true, true) => format!("disabled inactive {} old-enabled", self.jvms()),
+        };
+        ensure!(seen == sides, "{node}: expected {sides}, found {seen}");
+        let remains = if back { node.shell(REMAINS)? } else { String::new() };
+        ensure!(remains.trim().is_empty(), "{node}: the way back has left {remains}");
+        Ok(())
     }
 }
 

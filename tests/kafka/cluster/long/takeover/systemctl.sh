@@ -18,6 +18,7 @@ case "$*" in
     [ ! -e main-pid ] || kill "$(cat main-pid)"
     while [ -e main-pid ]; do sleep 0.05; done
     ;;
+'disable kafka-node-'* | 'stop kafka-node-'*) ;;
 'is-active kafka-node.service')
     if [ -e failed ]; then echo failed; elif [ -e main-pid ]; then echo active; else echo inactive; fi
     ;;

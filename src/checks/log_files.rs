@@ -1,0 +1,134 @@
+//! Whether the service can write the files that the operator's log4j file and JVM options name. A JVM that cannot runs
+//! on, and logs nowhere.
+//!
+//! Effects: reads the log4j files; tests rights, as root through `runuser`.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use nix::unistd::{AccessFlags, access};
+
+use crate::machine::programs::{Programs, SystemPrograms};
+use crate::plan::{Plan, ServiceSpec};
+
+use super::used_paths::used_paths;
+use super::{Finding, Weight};
+
+const LIMIT: Duration = Duration::from_secs(3);
+/// How many references one path may contain, also within other references.
+const MOST_REFERENCES: usize = 16;
+
+/// Tests as `user`, which needs root, or else with the rights of this process. Whatever is in one of the directories
+/// `except` is left out. Blocks.
+pub(crate) fn findings(plan: &Plan, user: Option<&str>, except: &[PathBuf], weight: Weight) -> Vec<Finding> {
+    let of_options = used_paths(&plan.config).into_iter().filter(|it| it.written && it.key.ends_with("jvm_options"));
+    let mut written = BTreeSet::from_iter(of_options.map(|used| used.path));
+    for service in &plan.services {
+        let text = plan.config.log4j(service.role()).and_then(|file| fs::read_to_string(file).ok());
+        // A log that rolls over also writes to its directory.
+        let files =
+            named_files(&text.unwrap_or_default(), service).into_iter().filter(|file| !file.starts_with("/dev"));
+        written.extend(files.flat_map(|file| Vec::from_iter(file.ancestors().take(2).map(Path::to_owned))));
+    }
+    // kafka-node creates its own directories.
+    let paths = &plan.config.paths;
+    let is_ours = |path: &Path| [&paths.state_dir, &paths.runtime_dir].iter().any(|ours| path.starts_with(ours));
+    let existing =
+        written.iter().filter(|path| !is_ours(path)).filter_map(|path| path.ancestors().find(|it| it.exists()));
+    let is_excepted = |path: &Path| {
+        let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        except.iter().any(|directory| path.starts_with(directory) || real.starts_with(directory))
+    };
+    let mut closed =
+        Vec::from_iter(BTreeSet::from_iter(existing).into_iter().filter(|it| !is_excepted(it) && is_closed(it, user)));
+    closed.dedup_by(|file, directory| file.starts_with(directory));
+    let user = user.unwrap_or(&plan.facts.user);
+    let finding = |path: &Path| {
+        let text =
+            format!("user {user} cannot write to {}, so the logs or dumps that go there are lost", path.display());
+        let remedy = format!("give them a directory of their own, and run: chown -R {user} DIRECTORY");
+        Finding::new(weight, "log-unwritable", text, remedy)
+    };
+    closed.into_iter().map(finding).collect()
+}
+
+fn is_closed(path: &Path, user: Option<&str>) -> bool {
+    let Some(user) = user else { return access(path, AccessFlags::W_OK).is_err() };
+    let tested = SystemPrograms(LIMIT).run(&["runuser", "-u", user, "--", "test", "-w", &path.display().to_string()]);
+    // A failure of runuser itself has a message, and proves nothing.
+    tested.is_ok_and(|answer| answer.code == Some(1) && answer.err.is_empty())
+}
+
+/// The files of the appenders in a configuration of log4j 1 or 2, or of logback, in any of their formats. A path with a
+/// reference that has no known value is left out.
+fn named_files(text: &str, service: &ServiceSpec) -> Vec<PathBuf> {
+    let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
+    let value_after = |line: &str, key: &str| {
+        let rest = line.split_once(key)?.1.trim_start_matches(['"', ' ']).strip_prefix(['=', ':', '>'])?.trim_start();
+        let value = match rest.strip_prefix(['"', '\'']) {
+            Some(quoted) => quoted.split(['"', '\'']).next(),
+            None => rest.split([',', '<', ' ']).next(),
+        };
+        value.map(str::to_owned)
+    };
+    let look_up = |reference: &str| {
+        let (name, default) = reference.split_once(":-").map_or((reference, None), |(name, it)| (name, Some(it)));
+        let name = name.rsplit(':').next()?;
+        let option = || service.args.iter().rev().find_map(|it| it.text.strip_prefix(&format!("-D{name}=")));
+        let variable = || service.environment.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        let in_file = || lines().find_map(|line| value_after(line, name));
+        option().or_else(variable).or(default).map(str::to_owned).or_else(in_file)
+    };
+    let expand = |mut path: String| {
+        for _ in 0..MOST_REFERENCES {
+            let Some((before, rest)) = path.rsplit_once("${") else { return Some(service.directory.join(path)) };
+            let (reference, after) = rest.split_once('}')?;
+            path = format!("{before}{}{after}", look_up(reference)?);
+        }
+        None
+    };
+    let paths = lines()
+        .filter_map(|line| ["fileName", ".File", ".file", "<file"].iter().find_map(|key| value_after(line, key)));
+    paths.filter_map(expand).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Role, Roles};
+    use crate::plan::Reasoned;
+
+    #[test]
+    fn the_files_of_appenders_are_found_in_every_format() {
+        let service = ServiceSpec {
+            roles: Roles::only(Role::Kafka),
+            program: PathBuf::new(),
+            args: vec![Reasoned { text: "-Dkafka.logs.dir=/logs".to_owned(), why: String::new() }],
+            environment: vec![("SITE".to_owned(), "/site".to_owned())],
+            directory: "/state".into(),
+            files: Vec::new(),
+            identity: Vec::new(),
+            probe_address: String::new(),
+            main_class: "",
+            proof_args: Vec::new(),
+        };
+        for (text, expected) in [
+            ("log4j.appender.a.File=${kafka.logs.dir}/a.log\n#log4j.appender.b.File=/b", "/logs/a.log"),
+            ("base=/var/k\nlog4j.appender.file.File = ${base}/a.log\nlog4j.appender.file.layout=x", "/var/k/a.log"),
+            ("File: {name: f, fileName: \"${sys:kafka.logs.dir}/a.log\", x: y}", "/logs/a.log"),
+            ("<RollingFile fileName=\"${env:SITE}/${env:NONE:-a}.log\" filePattern=\"x\">", "/site/a.log"),
+            ("appender.a.fileName = a.log", "/state/a.log"),
+            ("<file>/var/zk.log</file>", "/var/zk.log"),
+            ("log4j.appender.a.File=${unknown}/a.log\nlog4j.appender.file=org.apache.log4j.FileAppender", ""),
+            ("loop=${loop}\nlog4j.appender.a.File=${loop}", ""),
+        ] {
+            let found =
+                named_files(text, &service).into_iter().filter(|path| path.extension().is_some_and(|it| it == "log"));
+            assert_eq!(String::from_iter(found.map(|path| path.display().to_string())), expected, "{text}");
+        }
+    }
+}
