@@ -84,7 +84,9 @@ pub enum RunFileError {
 /// For a record without a process this searches `/proc`, which can block on a process that hangs in the kernel. Do not
 /// call it on the loop.
 pub fn find_process(state_dir: &Path, record: &RunRecord) -> io::Result<Option<ProcessId>> {
-    if record.exited || boot_id()? != record.boot {
+    // In a container, the sandbox of the unit shows the host's boot id, and other processes see the container's.
+    let has_tag = || record.process.is_some_and(|it| record.tag(state_dir).is_tag_of(it.pid).unwrap_or(false));
+    if record.exited || boot_id()? != record.boot && !has_tag() {
         return Ok(None);
     }
     let found = match record.process {

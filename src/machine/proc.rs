@@ -142,7 +142,7 @@ impl ProcessTag {
         members.map(|(pid, _)| pid).filter(|pid| self.is_tag_of(*pid).unwrap_or(false)).collect()
     }
 
-    fn is_tag_of(&self, pid: i32) -> io::Result<bool> {
+    pub(crate) fn is_tag_of(&self, pid: i32) -> io::Result<bool> {
         match environment_of(pid) {
             Ok(environment) => Ok(self.is_in(&environment)),
             // The process exited in the meantime, or it is a process of this user that denies access (such as
