@@ -1,7 +1,7 @@
 //! Whether the service can write the files that the operator's log4j file and JVM options name. A JVM that cannot runs
 //! on, and logs nowhere.
 //!
-//! Effects: reads the log4j files; tests rights, as root through `runuser`.
+//! Effects: reads the log4j files and the unit; tests rights, as root through `runuser`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use nix::unistd::{AccessFlags, access};
 
+use crate::machine::host::HostRoot;
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::plan::{Plan, ServiceSpec};
 
 use super::used_paths::used_paths;
-use super::{Finding, Weight};
+use super::{Finding, Weight, sandbox, surroundings};
 
 const LIMIT: Duration = Duration::from_secs(3);
 /// How many references one path may contain, also within other references.
@@ -25,32 +26,43 @@ const MOST_REFERENCES: usize = 16;
 /// Tests as `user`, which needs root, or else with the rights of this process. Whatever is in one of the directories
 /// `except` is left out. Blocks.
 pub(crate) fn findings(plan: &Plan, user: Option<&str>, except: &[PathBuf], weight: Weight) -> Vec<Finding> {
-    let of_options = used_paths(&plan.config).into_iter().filter(|it| it.written && it.key.ends_with("jvm_options"));
-    let mut written = BTreeSet::from_iter(of_options.map(|used| used.path));
-    for service in &plan.services {
+    let appenders = plan.services.iter().flat_map(|service| {
         let text = plan.config.log4j(service.role()).and_then(|file| fs::read_to_string(file).ok());
-        // A log that rolls over also writes to its directory.
-        let files =
-            named_files(&text.unwrap_or_default(), service).into_iter().filter(|file| !file.starts_with("/dev"));
-        written.extend(files.flat_map(|file| Vec::from_iter(file.ancestors().take(2).map(Path::to_owned))));
-    }
+        named_files(&text.unwrap_or_default(), service)
+    });
+    let appenders = Vec::from_iter(appenders.filter(|file| !file.starts_with("/dev")));
+    // A log that rolls over also writes to its directory.
+    let mut written = Vec::from_iter(appenders.iter().flat_map(|file| file.ancestors().take(2)).map(Path::to_owned));
+    let of_options = used_paths(&plan.config).into_iter().filter(|it| it.written && it.key.ends_with("jvm_options"));
+    written.extend(of_options.map(|used| used.path));
     // kafka-node creates its own directories.
     let paths = &plan.config.paths;
-    let is_ours = |path: &Path| [&paths.state_dir, &paths.runtime_dir].iter().any(|ours| path.starts_with(ours));
-    let existing =
-        written.iter().filter(|path| !is_ours(path)).filter_map(|path| path.ancestors().find(|it| it.exists()));
-    let is_excepted = |path: &Path| {
-        let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-        except.iter().any(|directory| path.starts_with(directory) || real.starts_with(directory))
+    written.retain(|path| ![&paths.state_dir, &paths.runtime_dir].iter().any(|ours| path.starts_with(ours)));
+    let existing = |path: &Path| path.ancestors().find_map(|it| fs::canonicalize(it).ok());
+    let except = Vec::from_iter(except.iter().filter_map(|directory| fs::canonicalize(directory).ok()));
+    let of_log4j = BTreeSet::from_iter(appenders.iter().filter_map(|file| existing(file.parent()?)));
+    let unit = surroundings::unit_of(&HostRoot::machine(), &plan.config);
+    let name = user.unwrap_or(&plan.facts.user);
+    let problem = |path: PathBuf| {
+        // The paths of options have a finding of their own for this.
+        let remedy = match sandbox::against_writing(&unit, &path).filter(|_| of_log4j.contains(&path)) {
+            Some(setting) => format!(
+                "the unit has {setting}: log below /var/log, or run systemctl edit kafka-node, and add ReadWriteDirectories={} to [Service]",
+                path.display()
+            ),
+            None if except.iter().any(|directory| path.starts_with(directory)) || !is_closed(&path, user) => {
+                return None;
+            }
+            None => format!("give them a directory of their own, and run: chown -R {name} DIRECTORY"),
+        };
+        Some((path, remedy))
     };
-    let mut closed =
-        Vec::from_iter(BTreeSet::from_iter(existing).into_iter().filter(|it| !is_excepted(it) && is_closed(it, user)));
-    closed.dedup_by(|file, directory| file.starts_with(directory));
-    let user = user.unwrap_or(&plan.facts.user);
-    let finding = |path: &Path| {
+    let tested = BTreeSet::from_iter(written.iter().filter_map(|path| existing(path)));
+    let mut closed = Vec::from_iter(tested.into_iter().filter_map(problem));
+    closed.dedup_by(|(file, _), (directory, _)| file.starts_with(directory));
+    let finding = |(path, remedy): (PathBuf, String)| {
         let text =
-            format!("user {user} cannot write to {}, so the logs or dumps that go there are lost", path.display());
-        let remedy = format!("give them a directory of their own, and run: chown -R {user} DIRECTORY");
+            format!("user {name} cannot write to {}, so the logs or dumps that go there are lost", path.display());
         Finding::new(weight, "log-unwritable", text, remedy)
     };
     closed.into_iter().map(finding).collect()

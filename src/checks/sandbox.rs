@@ -102,6 +102,14 @@ pub fn forbidden_paths(config: &Config, files: &[(String, Fact<String>)], facts:
     findings
 }
 
+/// The setting that keeps the service from writing to `real`, a path without symbolic links.
+pub(super) fn against_writing(files: &[(String, Fact<String>)], real: &Path) -> Option<String> {
+    let unit = UnitSettings::read(files)?;
+    let rules = rules(&unit);
+    let rule = decisive(&rules, real).filter(|rule| rule.access < Access::Writable)?;
+    Some(format!("{}={}", rule.setting.key, rule.setting.value))
+}
+
 /// The rule that decides how the service can access `path`.
 fn decisive<'a, 'b>(rules: &'b [Rule<'a>], path: &Path) -> Option<&'b Rule<'a>> {
     let above = || rules.iter().filter(|rule| path.starts_with(&rule.directory));
@@ -242,6 +250,15 @@ fn quoted(path: &Path) -> String {
 mod tests {
     use super::*;
     use crate::config::{TRIAL_DROP_IN, read};
+
+    #[test]
+    fn a_log_below_usr_cannot_be_written() {
+        let against = |path| against_writing(&[("unit".to_owned(), Ok(PACKAGED.to_owned()))], Path::new(path));
+        assert_eq!(
+            ["/usr/local/kafka/logs", "/var/log/kafka"].map(against),
+            [Some("ProtectSystem=full".to_owned()), None]
+        );
+    }
 
     #[test]
     fn the_unit_forbids_a_home_directory_to_the_service_but_not_to_try() {

@@ -22,7 +22,7 @@ use crate::setup::{report_only_drop_in, write_report_only};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::procedure::{Problem, Takeover};
 use crate::takeover::reporting::Reporting;
-use crate::takeover::switch::preview::{Preview, facts, irreversible, preview, readers};
+use crate::takeover::switch::preview::{Preview, facts, irreversible, late_warnings, preview, readers};
 use crate::takeover::switch::site::{Node, Operator, denials};
 
 use super::Exit;
@@ -89,6 +89,8 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
         {
             return fail(Exit::No, &format!("nothing was changed: {refusal}"));
         }
+    } else if !args.back {
+        late_warnings(&facts).iter().for_each(|finding| _ = print(&finding.to_string()));
     }
     let losses = irreversible(config, &facts, args.back);
     let mut question = "run these steps?";

@@ -60,11 +60,10 @@ pub(super) fn ties(
     let properties = format!("--property={PROPERTIES}");
     let mut ties =
         Ties::ask(unit, replaced, &mut |unit| programs.stdout_of(&["systemctl", "show", &properties, "--", unit]))?;
-    let names = std::mem::take(&mut ties.names);
-    if !ties.dependents.is_empty() {
-        let links = names.iter().map(|name| Path::new("/etc/systemd/system").join(name));
-        ties.links = links.filter_map(|link| Some((link.clone(), fs::read_link(root.at(link)).ok()?))).collect();
-    }
+    // Only a dependent may need an alias.
+    let names = std::mem::take(&mut ties.names).into_iter().filter(|name| name == unit || !ties.dependents.is_empty());
+    let links = names.map(|name| Path::new("/etc/systemd/system").join(name));
+    ties.links = links.filter_map(|link| Some((link.clone(), fs::read_link(root.at(link)).ok()?))).collect();
     Ok(ties)
 }
 

@@ -143,6 +143,9 @@ fn a_process_with_a_reused_pid_is_not_adopted() {
         assert_eq!(process.pid, orphan.pid);
         let mut earlier = recorded.clone();
         earlier.boot = "0e1f6a52-7b0c-4b7c-9d5d-1f2e3d4c5b6a".into();
+        // In a container, two processes may see different boot ids. Then only the tag tells the run.
+        assert_eq!(find_process(node.path(), &earlier).expect("an answer"), Some(process));
+        earlier.role = if recorded.role == Role::Kafka { Role::ZooKeeper } else { Role::Kafka };
         assert_eq!(find_process(node.path(), &earlier).expect("an answer"), None);
         let ended = RunRecord { exited: true, ..recorded };
         assert_eq!(find_process(node.path(), &ended).expect("an answer"), None);

@@ -51,7 +51,8 @@ pub(super) fn find(
         .or_else(|| only(nodes, |node| is_own(&node.address)))
         .or_else(|| only(nodes, |node| has_own_label(node.name.as_str()) || has_own_label(&node.address)))
         .or_else(|| only(nodes, |node| address_of(node).is_some_and(|address| addresses.contains(&address))))
-        .or_else(|| only(nodes, |node| nodes.len() == 1 && is_loopback(&node.address)))
+        // Nothing in such a configuration depends on the host name.
+        .or_else(|| only(nodes, |node| nodes.len() == 1 && node.address == "localhost"))
         .ok_or_else(|| {
             let has_addresses = nodes.iter().any(|node| address_of(node).is_some());
             let nor = if has_addresses { ", and its IP addresses do not identify one" } else { "" };
@@ -63,11 +64,6 @@ pub(super) fn find(
             error.is_of_machine = true;
             error
         })
-}
-
-/// A single node with such an address is this machine, whatever its host name has become.
-fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || ip(host).is_some_and(|address| address.is_loopback())
 }
 
 /// The IP address in `host`, which may have the brackets of IPv6.

@@ -15,7 +15,7 @@ use thiserror::Error;
 use crate::model::Role;
 
 use super::service::OldService;
-use super::steps::{Step, UNIT, steps_to_kafka_node, steps_to_old};
+use super::steps::{Step, UNIT, steps_beside_kafka_node, steps_to_kafka_node, steps_to_old};
 
 /// What the command finds on the machine.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub struct Facts {
     pub recorded: Vec<OldService>,
     /// The services that run outside of kafka-node.
     pub running: Vec<OldService>,
+    /// The recorded units that are no longer enabled.
+    pub disabled: Vec<String>,
     /// kafka-node runs, and is not stopping.
     pub supervised: bool,
     /// The user that runs kafka-node.
@@ -40,6 +42,10 @@ pub enum Refusal {
         UNIT
     )]
     NoServices,
+    #[error(
+        "cannot return to the old services: another {0} than the recorded one runs here, and both would use the same data"
+    )]
+    OtherService(Role),
 }
 
 /// One thing that a takeover does. Each can be repeated.
@@ -112,30 +118,42 @@ impl Takeover {
             return Err(Refusal::NoRecord);
         }
         // After an interrupted takeover, some services are only in its record.
-        let service = |role| facts.recorded.iter().chain(&facts.running).find(|it| it.jvm.role == role).cloned();
-        let mut old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
-        // A dependent may have started since the record was written.
-        let dependents = facts.running.iter().flat_map(|it| &it.ties).flat_map(|ties| ties.stopped.iter().cloned());
-        if let Some(ties) = old.iter_mut().find_map(|service| service.ties.as_mut()) {
-            ties.stopped.extend(dependents);
+        // The record is outdated if the operator has replaced a service since.
+        let is_other = |running: &&OldService| {
+            let recorded = facts.recorded.iter().find(|it| it.jvm.role == running.jvm.role);
+            recorded.is_some_and(|it| (it.unit(), &it.jvm.properties) != (running.unit(), &running.jvm.properties))
+        };
+        let others = facts.running.iter().filter(is_other);
+        if let Some(other) = others.clone().next().filter(|_| back) {
+            return Err(Refusal::OtherService(other.jvm.role));
         }
+        let all = others.chain(&facts.recorded).chain(&facts.running);
+        let service = |role| all.clone().find(|it| it.jvm.role == role).cloned();
+        let old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
         if old.is_empty() {
             return Err(Refusal::NoServices);
         }
         let all_run = facts.running.len() == old.len();
         let is_up = if back { facts.supervised } else { all_run };
-        let begin = [if is_up { Effect::LockWhenSafe } else { Effect::TryLock }, Effect::WriteRecord(old.clone())];
+        // A repeated command stops nothing, so it needs no lock.
+        let is_done = !back && facts.supervised && facts.running.is_empty();
+        let lock = (!is_done).then_some(if is_up { Effect::LockWhenSafe } else { Effect::TryLock });
+        let begin = lock.into_iter().chain([Effect::WriteRecord(old.clone())]);
+        // `systemctl disable` fails for a unit whose link it has deleted before.
+        let mut present = old.clone();
+        let is_disabled = |service: &&mut OldService| facts.disabled.iter().any(|unit| service.unit() == Some(unit));
+        present.iter_mut().filter(is_disabled).for_each(|service| service.enable = None);
+        let steps =
+            if is_done { steps_beside_kafka_node(&present) } else { steps_to_kafka_node(&present, &facts.user) };
         let way_back = with_steps(steps_to_old(&old), [Effect::AwaitOld, Effect::ReleaseLock, Effect::DeleteRecord]);
         let mut moved = old.clone();
         moved.iter_mut().filter_map(|service| service.ties.as_mut()).for_each(|ties| ties.stopped.clear());
         let update = (moved != old).then_some(Effect::UpdateRecord(moved));
         let switch = match back {
             true => way_back.clone(),
-            false => {
-                with_steps(steps_to_kafka_node(&old, &facts.user), update.into_iter().chain([Effect::AwaitKafkaNode]))
-            }
+            false => with_steps(steps, update.into_iter().chain([Effect::AwaitKafkaNode])),
         };
-        let effects = begin.into_iter().chain(switch).collect();
+        let effects = begin.chain(switch).collect();
         Ok(Takeover { needs_check: !back && all_run, effects, way_back })
     }
 

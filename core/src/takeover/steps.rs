@@ -58,16 +58,27 @@ pub trait Executor {
 /// The steps from the old services to kafka-node. `old` is in the order in which the services start; `user` runs
 /// kafka-node.
 pub fn steps_to_kafka_node(old: &[OldService], user: &str) -> Vec<Step> {
+    let mut steps = enable_kafka_node(old);
+    steps.extend(old.iter().rev().cloned().map(Step::Stop));
+    steps.extend(old.iter().flat_map(|service| change_owner(service, &format!("{user}:{user}"))));
+    steps.push(systemctl(&["start", "--no-block", UNIT]));
+    steps.extend(start_dependents(old));
+    steps
+}
+
+/// Those of [`steps_to_kafka_node`] that may be left when kafka-node runs, and the old services do not.
+pub fn steps_beside_kafka_node(old: &[OldService]) -> Vec<Step> {
+    enable_kafka_node(old).into_iter().chain(start_dependents(old)).collect()
+}
+
+/// Makes kafka-node the only side that a boot starts.
+fn enable_kafka_node(old: &[OldService]) -> Vec<Step> {
     let mut steps = with_reload(drop_ins(old).map(|(path, text)| Step::Write(path, text)));
     steps.push(systemctl(&["enable", UNIT]));
     steps.extend(for_enabled_units("disable", old, |service| service.unit()));
     steps.extend(with_reload(all_ties(old).flat_map(|ties| &ties.links).map(|(link, target)| {
         Step::Run(owned(&["ln", "-sfn", &target.display().to_string(), &link.display().to_string()]))
     })));
-    steps.extend(old.iter().rev().cloned().map(Step::Stop));
-    steps.extend(old.iter().flat_map(|service| change_owner(service, &format!("{user}:{user}"))));
-    steps.push(systemctl(&["start", "--no-block", UNIT]));
-    steps.extend(start_dependents(old));
     steps
 }
 

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::config::{masked, masked_line};
+use crate::config::{HIDDEN, masked, masked_line};
 
 use super::import::scripts::is_plain;
 use super::import::{Warning, split_words};
@@ -82,7 +82,7 @@ impl Surroundings {
         }
         for command in self.values("ExecStart").filter(|command| !is_plain(command)) {
             let why = "kafka-node starts Java itself, so whatever else this command does no longer happens, and each value that it computes is now fixed";
-            found.push((format!("{unit} starts {}", masked_line(command)), why.to_owned()));
+            found.push((format!("{unit} starts {}", shown("ExecStart", command)), why.to_owned()));
         }
         // A variable may be set anew for each start, for example by cloud-init.
         let is_literal = |pair: &String| self.values("ExecStart").any(|command| command.contains(pair.as_str()));
@@ -105,7 +105,7 @@ impl Surroundings {
     /// Those of `settings` that matter, and that `kafka-node.service` lacks.
     fn lacking<'a>(&self, settings: impl Iterator<Item = &'a (String, String)>) -> Vec<String> {
         let lacking = settings.filter(|setting| !self.ours.contains(setting) && !self.is_silent(setting));
-        lacking.map(|(key, value)| format!("{key}={}", masked_line(value))).collect()
+        lacking.map(|(key, value)| format!("{key}={}", shown(key, value))).collect()
     }
 
     fn is_silent(&self, (key, value): &(String, String)) -> bool {
@@ -116,5 +116,14 @@ impl Surroundings {
             key if TIES.contains(&key) => self.ties.is_some() || value.split_whitespace().all(is_ours),
             key => SILENT.iter().flat_map(|list| list.split_whitespace()).any(|silent| key.starts_with(silent)),
         }
+    }
+}
+
+/// The value of a setting for a report. Any argument of a command may be a secret.
+fn shown(key: &str, value: &str) -> String {
+    match value.split_once(char::is_whitespace) {
+        _ if key.starts_with("SetCredential") || key.starts_with("X-") => HIDDEN.to_owned(),
+        Some((program, _)) if key.starts_with("Exec") => format!("{program} {HIDDEN}"),
+        Some(_) | None => masked_line(value),
     }
 }

@@ -79,8 +79,12 @@ impl World {
         let mut running = Vec::from_iter(old.iter().zip(self.runs[OLD]).filter(|it| it.1).map(|it| it.0.clone()));
         running.iter_mut().filter(|_| !self.app_runs).for_each(|it| it.ties = Some(Ties::default()));
         let mut recorded = if self.record { old.to_vec() } else { Vec::new() };
-        recorded.iter_mut().filter(|_| !self.app_recorded).for_each(|it| it.ties = Some(Ties::default()));
-        Facts { recorded, running, supervised: self.supervisor, user: "kafka".to_owned() }
+        recorded
+            .iter_mut()
+            .filter(|_| !self.app_recorded && !self.app_runs)
+            .for_each(|it| it.ties = Some(Ties::default()));
+        let disabled = old.iter().filter(|_| !self.enabled[OLD]).filter_map(|it| it.enable.clone()).collect();
+        Facts { recorded, running, disabled, supervised: self.supervisor, user: "kafka".to_owned() }
     }
 
     /// Simulates what the machine does without a command, and checks the invariants.
@@ -349,7 +353,9 @@ fn check_result(before: World, side: usize, command: &Command, result: Result<()
         let (side, failure) = if command.unit_failed { (OLD, Some(&Failure::UnitFailed)) } else { (side, None) };
         assert_eq!(result.as_ref().err().map(|it| &it.failure), failure, "{}", story());
         assert!(world.is_moved(side) && world.in_sync && world.app_runs, "done, and not moved: {}", story());
-        assert_eq!([world.lock, world.record], [side == NEW; 2], "{}", story());
+        let is_repeated = side == NEW && before.supervisor && before.runs[OLD] == [false; 2];
+        let lock = if is_repeated { before.lock } else { side == NEW };
+        assert_eq!([world.lock, world.record], [lock, side == NEW], "{}", story());
         assert_eq!([world.drop_ins, world.blocked], [[side == NEW; 2]; 2], "{}", story());
         return;
     }
@@ -417,12 +423,19 @@ fn a_wrong_order_is_found_out() {
     let mut old = units(&[]);
     old[1].data.push("/data".into());
     let harmless = |of: usize| -> Vec<usize> {
-        let facts = Facts { recorded: old.clone(), running: Vec::new(), supervised: false, user: String::new() };
+        let facts = Facts {
+            recorded: old.clone(),
+            running: Vec::new(),
+            disabled: Vec::new(),
+            supervised: false,
+            user: String::new(),
+        };
         let effects = Takeover::new(&facts, of == OLD).expect("a takeover").effects;
         let is_harmless = |at: &usize| {
-            let swap = |side: usize, effects: &mut Vec<Effect>| {
-                if side == of {
-                    effects.swap(*at, at + 1);
+            // A repeated command may have fewer effects.
+            let swap = |side: usize, edited: &mut Vec<Effect>| {
+                if side == of && edited.len() == effects.len() {
+                    edited.swap(*at, at + 1);
                 }
             };
             std::panic::catch_unwind(|| explore(&old, swap)).is_ok()
@@ -430,18 +443,24 @@ fn a_wrong_order_is_found_out() {
         (0..effects.len() - 1).filter(is_harmless).collect()
     };
     // A drop-in has no effect before kafka-node is enabled, and a boot loads it too. The old units may be disabled before
-    // or after the broker's stop.
-    assert_eq!(harmless(NEW), [1, 2, 4, 6]);
+    // or after the broker's stop. The application and the last write of the record need not wait for kafka-node.
+    assert_eq!(harmless(NEW), [1, 2, 4, 6, 10, 12]);
     // The record exists already. kafka-node may be disabled before or after its stop, and in the model it leaves no JVM
-    // to sweep. The application starts what it needs, and the helper units may stop at any time after it.
-    assert_eq!(harmless(OLD), [1, 3, 4, 5, 8, 9, 12, 13]);
+    // to sweep. The application starts what it needs, and the cleaning up may be in any order.
+    assert_eq!(harmless(OLD), [1, 3, 4, 5, 8, 9, 10, 12, 13, 14]);
 }
 
 #[test]
 fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
     let old = units(&[]);
     let needs = |recorded: &[OldService], running: &[OldService], supervised, back| {
-        let facts = Facts { recorded: recorded.to_vec(), running: running.to_vec(), supervised, user: String::new() };
+        let facts = Facts {
+            recorded: recorded.to_vec(),
+            running: running.to_vec(),
+            disabled: Vec::new(),
+            supervised,
+            user: String::new(),
+        };
         Takeover::new(&facts, back).map(|it| (it.needs_check, it.needs_safety()))
     };
     assert_eq!(needs(&[], &old, false, false), Ok((true, true)));
@@ -450,6 +469,26 @@ fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
     assert_eq!(needs(&old, &old, false, true), Ok((false, false)));
     assert_eq!(needs(&[], &[], true, false), Err(Refusal::NoServices));
     assert_eq!(needs(&[], &old, false, true), Err(Refusal::NoRecord));
+}
+
+#[test]
+fn a_service_that_has_replaced_the_recorded_one_is_the_one_that_counts() {
+    let running = vec![service(Role::Kafka, ServiceManager::Unit("plain.service".to_owned()), &[])];
+    let facts = Facts { recorded: units(&[]), running, disabled: Vec::new(), supervised: false, user: String::new() };
+    let steps = Vec::from_iter(Takeover::new(&facts, false).expect("a takeover").steps().map(Step::to_string));
+    assert!(steps.contains(&"$ systemctl stop plain.service".to_owned()), "{steps:?}");
+    assert_eq!(Takeover::new(&facts, true).err(), Some(Refusal::OtherService(Role::Kafka)));
+}
+
+#[test]
+fn a_repeated_takeover_stops_nothing() {
+    let (recorded, disabled) = (units(&["/data"]), ROLES.map(|role| format!("{role}.service")).into());
+    let facts = Facts { recorded, running: Vec::new(), disabled, supervised: true, user: String::new() };
+    let steps = String::from_iter(Takeover::new(&facts, false).expect("a takeover").steps().map(Step::to_string));
+    assert!(
+        steps.contains("Condition") && !["stop", "chown", "disable"].iter().any(|it| steps.contains(it)),
+        "{steps}"
+    );
 }
 
 #[test]

@@ -52,7 +52,7 @@ pub struct Ties {
     /// Its name and its aliases.
     #[serde(skip)]
     pub names: Vec<String>,
-    /// Links by which the dependents find it, and which `systemctl disable` deletes, with their targets.
+    /// Links by which systemd and the dependents find it, and which `systemctl disable` deletes, with their targets.
     pub links: BTreeMap<PathBuf, PathBuf>,
 }
 
@@ -137,6 +137,12 @@ impl Ties {
             }
         }
         Ok(ties)
+    }
+
+    /// Adds what systemd says `now` about the dependents. They may have started or changed since the record was written.
+    pub fn update(&mut self, now: Ties) {
+        self.stopped.extend(now.stopped);
+        (self.dependents, self.bound) = (now.dependents, now.bound);
     }
 
     /// What a takeover does with the ties of `unit`: pairs of a fact and its consequence.

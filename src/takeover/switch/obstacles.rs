@@ -3,32 +3,37 @@
 //! Effects: through `programs`, `import`, `security` and `checks`: asks systemd, reads units and the files that the
 //! configuration names, and tests rights as the service's user.
 
-use std::path::Path;
-
 use crate::checks::used_paths::used_paths;
 use crate::checks::{Finding, Weight, log_files};
 use crate::cluster::preconditions::logins::keytabs;
 use crate::config::Config;
+use crate::machine::host::HostRoot;
 use crate::machine::programs::Programs;
 use crate::plan::Plan;
 use crate::security::providers::provided;
 use crate::takeover::import::stopped_units;
-use crate::takeover::service::OldService;
+use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::surroundings::Surroundings;
 
-use super::old::is_enabled;
+use super::old::{has_our_data, is_enabled};
 
 const CODE: &str = "old-unit";
 
-/// The obstacles in the unit of one service.
-pub(super) fn of_unit(config: &Config, service: &OldService, surroundings: &Surroundings) -> Vec<Finding> {
-    let Some(unit) = service.unit() else { return Vec::new() };
-    let bound = service.ties.iter().flat_map(|ties| &ties.bound).map(|dependent| {
+/// The units that could never run again.
+pub(super) fn bound_units(services: &[OldService]) -> Vec<Finding> {
+    let all = services.iter().filter_map(|service| Some((service.unit()?, service.ties.as_ref()?)));
+    let finding = |(unit, dependent): (&str, &String)| {
         let text = format!("{dependent} runs only while {unit} is active, so it would never run again");
         let remedy =
             format!("in {dependent}, replace BindsTo= or Requisite= by Requires=; then: systemctl daemon-reload");
         Finding::new(Weight::Refuse, CODE, text, remedy)
-    });
+    };
+    all.flat_map(|(unit, ties)| ties.bound.iter().map(move |dependent| (unit, dependent))).map(finding).collect()
+}
+
+/// The files of the configuration that exist only while the unit of `service` runs.
+pub(super) fn vanishing_files(config: &Config, service: &OldService, surroundings: &Surroundings) -> Vec<Finding> {
+    let Some(unit) = service.unit() else { return Vec::new() };
     let vanishing = surroundings.vanishing(unit);
     let paths = used_paths(config).into_iter().map(|used| used.path);
     let paths = paths.chain(provided(config).files.into_iter().map(|(path, _)| path));
@@ -37,30 +42,25 @@ pub(super) fn of_unit(config: &Config, service: &OldService, surroundings: &Surr
         let text = format!("systemd removes {} when {unit} stops", path.display());
         Finding::new(Weight::Refuse, CODE, text, "move it to a permanent place, and name that in the configuration")
     });
-    bound.chain(gone).collect()
+    gone.collect()
 }
 
-/// A unit for one of this node's roles that does not run is not replaced, so it could start beside kafka-node.
+/// A unit that does not run is not replaced, so it could start on this node's data beside kafka-node.
 pub(super) fn idle_units(config: &Config, running: &[OldService], programs: &mut dyn Programs) -> Vec<Finding> {
-    let jvms = Vec::from_iter(running.iter().map(|service| service.jvm.clone()));
-    let missing = Vec::from_iter(config.this_node().jvms().filter(|role| jvms.iter().all(|jvm| jvm.role != *role)));
-    let stopped = if missing.is_empty() { Vec::new() } else { stopped_units(Path::new("/"), &jvms) };
-    let finding = |role, unit: &str| {
-        let text = format!("{unit} does not run now, but would start {role} beside kafka-node");
-        Finding::new(
-            Weight::Refuse,
-            CODE,
-            text,
-            format!("start it, so that it is taken over too: systemctl start {unit}"),
-        )
+    let (root, jvms) = (HostRoot::machine(), Vec::from_iter(running.iter().map(|service| service.jvm.clone())));
+    let mut stopped = stopped_units(&root.root, &jvms);
+    stopped.retain(|jvm| config.this_node().roles.has(jvm.role) && has_our_data(config, &root, jvm));
+    let finding = |jvm: &Jvm| {
+        let (role, unit) = (jvm.role, jvm.unit()?);
+        let is_wanted = running.iter().flat_map(|service| &service.ties).any(|ties| ties.wants.contains(unit));
+        let remedy = match jvms.iter().any(|other| other.role == role) {
+            true => format!("another {role} runs on that data, so: systemctl disable {unit}"),
+            false => format!("start it, so that it is taken over too: systemctl start {unit}"),
+        };
+        let text = format!("{unit} does not run now, but would start {role} on this node's data beside kafka-node");
+        (is_wanted || is_enabled(programs, unit) == Ok(true)).then(|| Finding::new(Weight::Refuse, CODE, text, remedy))
     };
-    let mut would_start = |unit: &str| {
-        running.iter().flat_map(|service| &service.ties).any(|ties| ties.wants.contains(unit))
-            || is_enabled(programs, unit) == Ok(true)
-    };
-    let units =
-        stopped.iter().filter(|jvm| missing.contains(&jvm.role)).filter_map(|jvm| Some((jvm.role, jvm.unit()?)));
-    units.filter(|(_, unit)| would_start(unit)).map(|(role, unit)| finding(role, unit)).collect()
+    stopped.iter().filter_map(finding).collect()
 }
 
 /// The logs that `user` could not write, although the takeover changes the owner of some directories.

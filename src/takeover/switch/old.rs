@@ -39,11 +39,7 @@ pub fn old_services(
     let roles = config.this_node().roles;
     running.retain(|jvm| roles.has(jvm.role) && !jvm.environment.contains_key(NODE_TAG));
     // Beside the service with this node's data, another one of its kind is not ours.
-    let has_our_data = |jvm: &Jvm| {
-        let text = fs::read(root.at(&jvm.properties)).unwrap_or_default();
-        let (theirs, ours) = (effective(jvm, &text), data_directories(config, jvm.role));
-        import::data(jvm.role, &theirs).iter().any(|dir| ours.iter().any(|(_, path)| path == Path::new(dir)))
-    };
+    let has_our_data = |jvm: &Jvm| has_our_data(config, root, jvm);
     let found = Vec::from_iter(running.iter().filter(|jvm| has_our_data(jvm)).map(|jvm| jvm.role));
     running.retain(|jvm| !found.contains(&jvm.role) || has_our_data(jvm));
     running.sort_by_key(|jvm| jvm.role);
@@ -58,11 +54,17 @@ pub fn old_services(
     running.into_iter().map(|jvm| service(config, root, programs, user, jvm)).collect()
 }
 
+pub(super) fn has_our_data(config: &Config, root: &HostRoot, jvm: &Jvm) -> bool {
+    let text = fs::read(root.at(&jvm.properties)).unwrap_or_default();
+    let (theirs, ours) = (effective(jvm, &text), data_directories(config, jvm.role));
+    import::data(jvm.role, &theirs).iter().any(|dir| ours.iter().any(|(_, path)| path == Path::new(dir)))
+}
+
 pub(super) fn is_enabled(programs: &mut dyn Programs, unit: &str) -> Result<bool, String> {
     Ok(programs.run(&["systemctl", "is-enabled", unit])?.out.trim() == "enabled")
 }
 
-/// Asks systemd about each of the `services` whose ties are not known.
+/// Asks systemd about the ties of the `services`, some of which are from the record.
 pub(super) fn add_ties(
     root: &HostRoot,
     programs: &mut dyn Programs,
@@ -70,8 +72,9 @@ pub(super) fn add_ties(
 ) -> Result<(), String> {
     let replaced = Vec::from_iter(services.iter().filter_map(|service| service.unit()).map(str::to_owned));
     let replaced = Vec::from_iter(replaced.iter().map(String::as_str));
-    for service in services.iter_mut().filter(|service| service.ties.is_none()) {
-        service.ties = service.unit().map(|unit| ties(root, programs, unit, &replaced)).transpose()?;
+    for service in services {
+        let Some(now) = service.unit().map(|unit| ties(root, programs, unit, &replaced)).transpose()? else { continue };
+        service.ties.get_or_insert_with(|| now.clone()).update(now);
     }
     Ok(())
 }

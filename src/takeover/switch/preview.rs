@@ -34,7 +34,7 @@ use crate::takeover::steps::UNIT;
 
 use super::act::read_record;
 use super::obstacles;
-use super::old::{add_ties, old_services};
+use super::old::{add_ties, is_enabled, old_services};
 
 /// What would be different under kafka-node.
 pub(crate) struct Preview {
@@ -62,7 +62,14 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
     let mut running = old_services(config, &root, &mut systemd, &user).map_err(unchanged)?;
     add_ties(&root, &mut systemd, &mut Vec::from_iter(recorded.iter_mut().chain(&mut running))).map_err(unchanged)?;
     let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
-    Ok(Facts { recorded, running, supervised, user })
+    let units = recorded.iter().filter_map(OldService::unit);
+    let disabled = units.filter(|unit| is_enabled(&mut systemd, unit) == Ok(false)).map(str::to_owned).collect();
+    Ok(Facts { recorded, running, disabled, supervised, user })
+}
+
+/// What remains of a [`preview`] when the old services have stopped. It is too late to refuse.
+pub(crate) fn late_warnings(facts: &Facts) -> Vec<Finding> {
+    Vec::from_iter(obstacles::bound_units(&facts.recorded).into_iter().map(|it| Finding { weight: Weight::Warn, ..it }))
 }
 
 /// What the takeover could not undo, or with `back` its way back, in sentences.
@@ -141,9 +148,10 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
             lines.extend(
                 around.differences(jvm).into_iter().chain(readers).map(|(what, why)| format!("{what}\n      {why}")),
             );
-            findings.extend(obstacles::of_unit(config, service, &around));
+            findings.extend(obstacles::vanishing_files(config, service, &around));
             changed.push((jvm.clone(), lines));
         }
+        findings.extend(obstacles::bound_units(running));
         findings.extend(obstacles::idle_units(config, running, &mut systemd));
         findings.extend(obstacles::closed_logs(&plan, running, user));
         findings.extend(preflight::examine(&plan, Occasion::Takeover, &Examiner::outside(ask_directly)));

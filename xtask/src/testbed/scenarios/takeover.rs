@@ -325,7 +325,8 @@ impl ClusterLayout {
         brokers_in_sync(bed)?;
         times.push(format!("restart with its own units {}", seconds(begun.elapsed())));
         for back in [false, true] {
-            let command = [&["kafka-node", "takeover", "--yes"][..], if back { &["--back"] } else { &[] }].concat();
+            // The consumers read the only topic, so they look like subscribers to every topic.
+            let command = ["kafka-node", "takeover", "--yes", if back { "--back" } else { "--allow-readers" }];
             for node in bed.nodes() {
                 note(format!("{node}: {}", command.join(" ")));
                 if node.number == 2 {
