@@ -112,12 +112,6 @@ is_secured || exit 0
 echo "kafka-node: a release before 0.4.0 would open this secured node to everybody, so it is not installed" >&2
 exit 1
 
-%triggerprein -- kafka-node = 0.4.0
-#INCLUDE secured.sh
-has_new_user || exit 0
-echo "kafka-node: 0.4.0 would deny the present logins of the nodes, so it is not installed" >&2
-exit 1
-
 # A CentOS 7 that became an EL8 in place.
 %triggerin -- systemd
 set -- $(systemctl --version 2>/dev/null)

@@ -148,7 +148,6 @@ fn examine_data(report: &mut NodeReport, files: &Config) {
     let down = node.jvms().filter(|role| !report.runs.contains(role));
     report.ids.extend(down.filter_map(|role| Some((role, stored_id(files, role)?))));
     report.server_data = node.roles.zookeeper.then(|| server_data(files)).flatten();
-    // The command of kafka-node 0.3.0 does not read the ids.
     if let Some(problem) = NodeReport::wrong_id(&report.ids, node) {
         report.add_problem(problem);
     }
@@ -294,7 +293,7 @@ fn servers(server: &StartedWith, own: u8) -> Vec<u8> {
 
 fn restart(role: Role, differences: &[Difference]) -> Restart {
     let mut own: Vec<&Difference> = differences.iter().filter(|difference| difference.role == role).collect();
-    // Both lists are cut off. kafka-node 0.4.0 looks for these keys in the reasons.
+    // The list is cut off.
     own.sort_by_key(|difference| !Restart::DECISIVE_KEYS.contains(&difference.what.as_str()));
     let of_properties = own.iter().filter(|it| it.what != OPTION && it.what.len() <= REASON_LENGTH);
     let keys = of_properties.take(Restart::MOST_KEYS).map(|difference| difference.what.clone()).collect();
@@ -335,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_decisive_key_survives_the_limits_in_the_form_for_old_nodes_too() {
+    fn a_decisive_key_survives_the_limits() {
         let difference = |what: String| {
             let (from, to) = (Some("a:1".to_owned()), Some("b:1".to_owned()));
             Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart }
@@ -344,7 +343,7 @@ mod tests {
         let all: Vec<Difference> = others.chain([BOOTSTRAP.to_owned()]).map(difference).collect();
         let found = restart(Role::Kafka, &all);
         assert_eq!(found.keys.as_ref().map(Vec::len), Some(Restart::MOST_KEYS));
-        assert!(found.changes(BOOTSTRAP) && Restart { keys: None, ..found }.changes(BOOTSTRAP));
+        assert!(found.changes(BOOTSTRAP));
         assert!(!restart(Role::Kafka, &all[..50]).changes(BOOTSTRAP));
     }
 }

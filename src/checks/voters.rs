@@ -65,10 +65,10 @@ pub fn unseen_quorum(config: &Config, role: Role, voters: &[Voter], error: &str)
 pub fn unproven_members(config: &Config, role: Role, nodes: &[NodeName], is_empty: bool) -> Finding {
     let nodes = nodes.iter().map(NodeName::to_string).collect::<Vec<_>>().join(", ");
     let text = format!(
-        "{role} has no data, and there is no proof that the reply \"no data\" comes from {nodes}: kafka-node 0.6.0 and a node with other passwords cannot prove it"
+        "{role} has no data, and there is no proof that the reply \"no data\" comes from {nodes}: a node with other passwords cannot prove it"
     );
     let remedy = format!(
-        "if this lasts, upgrade kafka-node there or copy the bundles again; or, only if there is really no data on {nodes}: touch {}{}",
+        "if this lasts, copy the bundles again; or, only if there is really no data on {nodes}: touch {}{}",
         config.paths.runtime_dir.join(START_EMPTY).display(),
         if is_empty { " (that starts a new cluster without any topics)" } else { "" }
     );

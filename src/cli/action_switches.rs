@@ -133,19 +133,9 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
             Ok(online) => online,
             Err(error) => return fail(Exit::Unavailable, &format!("nothing was changed: {error}{help}")),
         };
-        let earlier = Vec::from_iter(online.iter().filter(|it| !it.facts.knows_actions).map(|it| it.node.as_str()));
-        if !earlier.is_empty() {
-            let text = format!(
-                "nothing was changed: the kafka-node on {} is too old to follow this switch\n  help: upgrade it there, or \
-                 use kafka-node watchdog off --cluster",
-                earlier.join(", ")
-            );
-            return fail(Exit::No, &text);
-        }
         for node in config.nodes.iter().filter(|node| online.iter().all(|it| it.node != node.name)) {
             print(&format!(
-                "note: kafka-node on {} is down or unreachable; it follows when it can read the switch, unless it is 0.6.0 \
-                 or earlier",
+                "note: kafka-node on {} is down or unreachable; it follows when it can read the switch",
                 node.name
             ));
         }

@@ -3,9 +3,6 @@
 //!
 //! Effects: queries brokers, ZooKeeper and the other nodes.
 
-use std::os::unix::process::parent_id;
-use std::time::Duration;
-
 use crate::checks::Finding;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::check_safety;
@@ -14,7 +11,6 @@ use crate::cluster::safety::snapshot::plain;
 use crate::config::Config;
 use crate::diagnosis::standstill::{self, Scope};
 use crate::diagnosis::supervision;
-use crate::jvm::RunFile;
 use crate::model::{Denial, SafetyRemark};
 use crate::supervisor::SAFETY_LIMIT;
 
@@ -22,21 +18,16 @@ use super::Exit;
 use super::common::{print, with_store};
 use super::display::colour::Colours;
 
-/// A supervisor of release 0.1.0 or 0.2.0 runs this command with `--json`, and kills it after 4.5 s. Stop before that,
-/// to report by name what did not respond.
-const CHILD_LIMIT: Duration = Duration::from_millis(3500);
 const ADD_REPLICAS: &str = "\n  help: to add replicas: kafka-node apply replication-factor 3 --topic NAME";
 
 pub(super) fn can_reboot(config: &Config, json: bool, powers_off: bool) -> Exit {
     let is_plain = supervision::find(config) == Supervision::Plain;
     with_store(config, async |store| {
-        let supervisor = RunFile::read(&config.paths.state_dir).ok().and_then(|runs| runs.running_supervisor());
-        let limit = if supervisor == Some(parent_id().cast_signed()) { CHILD_LIMIT } else { SAFETY_LIMIT };
         let verdict = if is_plain {
-            plain::check_safety(config, store, powers_off, limit).await
+            plain::check_safety(config, store, powers_off, SAFETY_LIMIT).await
         } else {
             let identity = NodeIdentity::here(config, String::new()).ok();
-            check_safety(config, store, identity.as_ref(), powers_off, limit).await
+            check_safety(config, store, identity.as_ref(), powers_off, SAFETY_LIMIT).await
         };
         let node = &config.this_node().name;
         let (exit, head) = match verdict.allows() {

@@ -1,8 +1,5 @@
 //! `kafka-node child`: does one request of the supervisor (`runtime::child`), with the supervisor's configuration.
 //!
-//! A supervisor of release 0.1.0 or 0.2.0 starts the installed program with `elect-leaders`, `share` or `upgrade-work`
-//! instead, until it is reloaded. These commands read the configuration files, and print what that supervisor expects.
-//!
 //! Effects: stdin and stdout; queries brokers, ZooKeeper and the other nodes.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
@@ -130,29 +127,4 @@ async fn answer(config: &Config, request: Request) -> Reply {
     };
     store.close().await;
     reply.unwrap_or_else(Reply::Failed)
-}
-
-/// `kafka-node share`, for a supervisor of an earlier release.
-pub(super) fn share(config: &Config, argument: &str) -> Exit {
-    match serde_json::from_slice(argument.as_bytes()) {
-        Ok((life, request)) => for_earlier_release(config, Request::Shared { life, request }),
-        Err(error) => fail(Exit::No, &error.to_string()),
-    }
-}
-
-/// Does `request`, and prints the reply as a supervisor of an earlier release reads it.
-pub(super) fn for_earlier_release(config: &Config, request: Request) -> Exit {
-    block_on(async {
-        let text = match answer(config, request).await {
-            Reply::Shared(reply, _) => reply.line(),
-            Reply::Elected(moved) => moved.to_string(),
-            Reply::Worked(outcome) => outcome.lines.join("\n"),
-            Reply::Failed(reason) => return fail(Exit::No, &reason),
-            _ => String::new(), // earlier releases have no other request
-        };
-        if !text.is_empty() {
-            print(&text);
-        }
-        Exit::Yes
-    })
 }

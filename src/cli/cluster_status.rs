@@ -24,7 +24,6 @@ use super::common::{Row, table, with_store};
 use super::display::colour::Colours;
 use super::display::repeat::{Reading, wait, watch};
 use super::status::StatusArgs;
-use super::watchdog::ignores_switch;
 use super::why::warning_of;
 use super::{Exit, SourceArgs, cluster_resources, reload_running};
 
@@ -244,7 +243,7 @@ fn first_unread(status: &ClusterStatus<'_>, cause: impl ToString) -> String {
 fn watchdog(status: &ClusterStatus<'_>) -> Vec<String> {
     let online = || status.online_nodes.iter().flatten().flatten();
     let mut lines = match &status.watchdog {
-        Ok(Some(off)) => [off.describe("")].into_iter().chain(online().filter_map(ignores_switch)).collect(),
+        Ok(Some(off)) => vec![off.describe("")],
         Ok(None) => Vec::new(),
         Err(error) => vec![unread(status, error)],
     };

@@ -68,7 +68,6 @@ use crate::machine::host::HostRoot;
 use crate::machine::node_config;
 use crate::machine::unit_environment;
 use crate::report::ask;
-use crate::runtime::child::Request;
 
 pub use common::Exit;
 use display::help;
@@ -455,9 +454,6 @@ Exit codes:
   0   written; a part that could not be collected says why
   1   not written")]
     Support(support::SupportArgs),
-    /// Do this node's next task in an upgrade of Kafka; only kafka-node itself runs this command
-    #[command(hide = true)]
-    UpgradeWork,
     /// Stop this node or all nodes, until the next start or boot
     ///
     /// Like systemctl stop kafka-node, but also for the user that runs kafka-node. Waits for the safety check only if
@@ -494,13 +490,6 @@ Exit codes:
   69  kafka-node runs here, but does not respond; with --cluster: not stored in the cluster
   78  the configuration is invalid, and nothing runs here; with --cluster: it is invalid")]
     Watchdog(watchdog::WatchdogArgs),
-    /// Move leadership back to the preferred replicas
-    #[command(hide = true)]
-    ElectLeaders,
-    /// Read or write the documents that the nodes share in a cluster without ZooKeeper; only kafka-node itself runs
-    /// this command
-    #[command(hide = true)]
-    Share { request: String },
     /// Stop the JVMs that kafka-node left running
     ///
     /// Does nothing while kafka-node runs. After a crash of kafka-node the JVMs keep running, and its next start adopts
@@ -552,7 +541,6 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Run | Command::Child | Command::ProbeDisks | Command::WriteBack | Command::Sweep { now: false } => {
             true
         }
-        Command::UpgradeWork | Command::Share { .. } | Command::ElectLeaders => true,
         Command::Try(_) | Command::TryNode { .. } => true,
         // systemd sets this variable for ExecReload=.
         Command::Check { reload: true, .. } => variable("MAINPID").is_some(),
@@ -610,14 +598,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::Recover(args) => with_running(&line.source, |config| recover::recover(&config, &args)),
         Command::Backup(args) => with_running(&line.source, |config| backup::backup(&config, &args)),
-        Command::UpgradeWork => {
-            with_running(&line.source, |config| child::for_earlier_release(&config, Request::UpgradeWork { due: None }))
-        }
         Command::Stop(args) => with_running(&line.source, |config| stop::stop(&config, &args)),
-        Command::Share { request } => with_running(&line.source, |config| child::share(&config, &request)),
-        Command::ElectLeaders => {
-            with_running(&line.source, |config| child::for_earlier_release(&config, Request::Elect))
-        }
         Command::Child => child::child(),
         Command::OpenJars => child::open_jars(),
         Command::ProbeDisks => child::probe_disks(),

@@ -2,8 +2,7 @@
 //! check and takes the maintenance lock, and systemd reboots the machine. Stopping the unit stops Kafka and ZooKeeper
 //! cleanly; after the boot, the supervisor releases the lock.
 //!
-//! If the supervisor does not respond, or is version 0.1.0 or earlier, this command runs the safety check and takes the
-//! lock itself.
+//! If the supervisor does not respond, this command runs the safety check and takes the lock itself.
 //!
 //! Effects: runs system programs, queries the supervisor, or ZooKeeper and brokers; reboots the machine.
 

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use crate::cluster::documents::identity::new_id;
-use crate::cluster::documents::presence::{OnlineNode, cannot_follow};
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
 use crate::cluster::documents::workflow::plan_pause;
 use crate::cluster::preconditions::questions::ask_directly;
@@ -157,10 +157,6 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
             obstacles.extend(withholding.map(|it| {
                 format!("ordered-reboot only reports on {}: kafka-node actions --cluster shows the switch", it.node)
             }));
-            if args.pause_after_first {
-                let too_old = cannot_follow("--pause-after-first", running.iter().map(|it| it.node.as_str()), &running);
-                obstacles.extend(too_old.iter().map(ToString::to_string));
-            }
         }
         Err(error) => obstacles.push(format!("cannot read which nodes run kafka-node: {error}")),
     }
@@ -184,7 +180,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         print("nothing was changed: --dry-run");
         return Exit::Yes;
     }
-    // Without a terminal it does not ask, because scripts for 0.2.0 have no --yes.
+    // Without a terminal it does not ask: a script need not give --yes.
     if verb == RollVerb::Reboot
         && !args.yes
         && is_interactive()

@@ -168,7 +168,6 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
     if !report.waiting_for.is_empty() {
         let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report, colours), "  "));
     }
-    // A supervisor of 0.6.0 has no assessment.
     let assessment = report.assessment.clone().unwrap_or_else(|| report.assess_alone());
     let is_a_wait = |it: &Warning| report.waiting_for.iter().any(|wait| wait.code == it.code);
     let is_missing = |it: &&Warning| !is_a_wait(it) && it.code != "node-unwell" && it.level >= Level::Warning;

@@ -336,13 +336,10 @@ async fn status(config: &Config, store: &Store, json: bool) -> Exit {
     if matches!(upgrade.standing(roll.as_ref()), Standing::Stopped | Standing::Aborted) { Exit::No } else { Exit::Yes }
 }
 
-/// The upgrade, a `caveat` about its way back, the rolling restart of its present stage, and the nodes that cannot
-/// read it.
+/// The upgrade, a `caveat` about its way back, and the rolling restart of its present stage.
 async fn text(store: &Store, upgrade: &Upgrade, caveat: Option<String>, roll: Option<&RollDoc>) -> Vec<String> {
-    let online = if upgrade.latest_choice().is_some() { online(store).await } else { None };
-    let unreadable = upgrade.unreadable_on(&online.unwrap_or_default());
     let stage = stage_lines(store, upgrade.roll_in_progress(roll)).await;
-    [upgrade.lines(roll, &now()), Vec::from_iter(caveat), stage, unreadable].concat()
+    [upgrade.lines(roll, &now()), Vec::from_iter(caveat), stage].concat()
 }
 
 /// Shows the progress until the end or an interruption; with `until_soak` only until the soak time begins. `None` if a

@@ -13,7 +13,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::clock::rfc3339;
-use crate::model::{OffScope, SwitchChange, Version, WatchdogOff, systemd_span};
+use crate::model::{OffScope, SwitchChange, WatchdogOff, systemd_span};
 use crate::report::watchdog::WatchdogReport;
 use crate::report::watchdog_files::read_switches;
 use crate::security::cluster_key::KeyFiles;
@@ -22,8 +22,6 @@ use super::common::{fail, log_change, now, print, user_on, with_store};
 use super::watchdog_node::{LocalNode, NodeError};
 use super::{Exit, SourceArgs, load_running};
 
-/// The first release that follows the switch of the cluster.
-const FIRST_RELEASE: &str = "0.3.0";
 /// The longest reason in bytes: a shared document has no longer texts.
 const LONGEST_REASON: usize = 500;
 const HERE: &str = "this node";
@@ -190,7 +188,7 @@ async fn other_nodes(config: &Config, store: &Store, is_off: bool) -> Vec<String
     let others = config.nodes.iter().map(|node| &node.name).filter(|name| **name != config.this_node().name);
     let notes = others.filter_map(|name| match online.iter().find(|online| online.node == *name) {
         None => Some(format!("kafka-node on {name} is down or unreachable; it follows when it can read the switch")),
-        Some(online) if is_off => ignores_switch(online),
+        Some(_) if is_off => None,
         Some(online) if lacks_key && has_key(online) => {
             Some(format!("{name} has a key and this node has none, so it stays off: repeat this command there"))
         }
@@ -199,12 +197,4 @@ async fn other_nodes(config: &Config, store: &Store, is_off: bool) -> Vec<String
         }),
     });
     notes.collect()
-}
-
-/// Says so if this node runs a release that does not know the switch of the cluster.
-pub(super) fn ignores_switch(online: &OnlineNode) -> Option<String> {
-    let (node, version) = (&online.node, &online.seen.version);
-    (Version::of(version) < Version::of(FIRST_RELEASE)).then(|| {
-        format!("{node} runs kafka-node {version}, which ignores the switch; install {FIRST_RELEASE} or later there")
-    })
 }

@@ -49,7 +49,7 @@ pub struct RunRecord {
     /// The boot during which the process runs. Together with `process` it identifies the process permanently.
     pub boot: String,
     /// Its ZooKeeper sessions, at most [`SessionId::KEPT`]. The last one has the broker's registration, as far as is
-    /// known. Release 0.1.0 reads the last two.
+    /// known.
     pub sessions: Vec<SessionId>,
     pub served: bool,
     /// See [`RunFact::ShutdownAnnounced`].

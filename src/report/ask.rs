@@ -29,7 +29,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::machine::node_lock::{StartError, remove_file};
-use crate::model::released_texts;
 use crate::model::{SafetyOutcome, SwitchChange};
 
 use super::hour::LastHour;
@@ -115,7 +114,7 @@ struct Answer {
     version: u32,
     #[serde(flatten)]
     reply: Reply,
-    /// With an error that a command tells from others. kafka-node 0.4.0 sends none.
+    /// With an error that a command tells from others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     code: Option<String>,
 }
@@ -147,12 +146,10 @@ pub enum RefusalKind {
 }
 
 impl RefusalKind {
-    fn of(code: Option<&str>, reason: &str) -> RefusalKind {
+    fn of(code: Option<&str>) -> RefusalKind {
         match code {
             Some(NOT_ALLOWED) => RefusalKind::NotAllowed,
             Some(UNKNOWN_VERB) => RefusalKind::UnknownVerb,
-            None if released_texts::says_unknown_verb(reason) => RefusalKind::UnknownVerb,
-            None if released_texts::says_not_allowed(reason) => RefusalKind::NotAllowed,
             Some(_) | None => RefusalKind::Other,
         }
     }
@@ -474,7 +471,7 @@ fn ask<T>(
     let line = exchange(stream, &request, limit).map_err(|error| no_answer(error.to_string()))?;
     match serde_json::from_slice(&line) {
         Ok(Answer { reply: Reply::Error(reason), code, .. }) => {
-            Err(ControlError::Refused { kind: RefusalKind::of(code.as_deref(), &reason), reason })
+            Err(ControlError::Refused { kind: RefusalKind::of(code.as_deref()), reason })
         }
         Ok(Answer { reply, .. }) => {
             wanted(reply).ok_or_else(|| no_answer(format!("the response does not contain {}", request.verb)))
@@ -590,7 +587,7 @@ mod tests {
         let own = nix::unistd::geteuid().as_raw();
         assert_eq!((may_stop(0), may_stop(own)), (Ok(()), Ok(())));
         let Rejection { code, text: error } = may_stop(own + 1).expect_err("another user");
-        assert_eq!([code, None].map(|code| RefusalKind::of(code, &error)), [RefusalKind::NotAllowed; 2]);
+        assert_eq!(RefusalKind::of(code), RefusalKind::NotAllowed);
         assert!(error.contains(&format!("uid {} is not allowed to stop this node", own + 1)), "{error}");
     }
 

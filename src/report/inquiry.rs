@@ -114,10 +114,7 @@ async fn ask_others(
 fn obstacle(node: &Node, online: &[OnlineNode]) -> Option<String> {
     match online.iter().find(|it| it.node == node.name) {
         None => Some("kafka-node is down or unreachable there".to_owned()),
-        Some(it) if !it.facts.knows_actions => {
-            Some(format!("it runs an earlier kafka-node ({}), which cannot answer", it.seen.version))
-        }
-        Some(_) => None,
+        Some(it) => it.seen.too_old(),
     }
 }
 

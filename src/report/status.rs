@@ -38,7 +38,6 @@ pub struct StatusReport {
     pub troubles: Vec<TroubleReport>,
     #[serde(default)]
     pub watchdog: WatchdogReport,
-    /// Omitted by kafka-node 0.6.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions: Vec<ActionReport>,
     /// The records that the broker has lost in the last 24 hours, by kind; omitted if there are none.
@@ -47,7 +46,7 @@ pub struct StatusReport {
     /// What runs out on this node; omitted if nothing does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shortages: Vec<Shortage>,
-    /// What this node knows about the cluster without a question to the others. Omitted by kafka-node 0.6.0.
+    /// What this node knows about the cluster without a question to the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assessment: Option<Assessment>,
 }

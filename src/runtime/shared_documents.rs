@@ -48,8 +48,7 @@ pub(super) const TOPIC_LIMIT: Duration = Duration::from_secs(4);
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
 
-/// A request. A supervisor of an earlier release puts it on the command line of `kafka-node share`, so the existing
-/// names and fields must not change.
+/// A request to the shared documents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SharedRequest {
     #[serde(rename = "Council")]
@@ -79,19 +78,6 @@ pub enum SharedReply {
     Taken(TokenOutcome),
     Recorded(MarkOutcome),
     Done(Result<(), String>),
-}
-
-impl SharedReply {
-    /// The line of JSON that a supervisor of an earlier release reads.
-    pub fn line(&self) -> String {
-        let line = match self {
-            SharedReply::State(outcome) => serde_json::to_string(outcome),
-            SharedReply::Taken(outcome) => serde_json::to_string(outcome),
-            SharedReply::Recorded(outcome) => serde_json::to_string(outcome),
-            SharedReply::Done(outcome) => serde_json::to_string(outcome),
-        };
-        line.unwrap_or_default() // serializing enums and texts cannot fail
-    }
 }
 
 /// A change whose result the supervisor does not need.
@@ -387,62 +373,4 @@ pub async fn fulfil(
     limit: Duration,
 ) -> Result<SharedReply, String> {
     request.send(store, config, NodeIdentity::here(config, life).as_ref(), limit).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::{LockSeen, RollTask, SharedState};
-
-    /// The command lines are those of release 0.1.0.
-    #[test]
-    fn a_supervisor_of_the_earlier_release_is_understood() {
-        let presence = Presence {
-            healthy: true,
-            status: "ready".to_owned(),
-            powers_off: false,
-            session: None,
-            silent: Vec::new(),
-            watchdog_off: None,
-            facts: None,
-        };
-        for (line, request) in [
-            (
-                r#"["7",{"Council":{"well":true,"words":"ready","powers_off":false,"session":null,"silent":[]}}]"#,
-                SharedRequest::Exchange(presence),
-            ),
-            (
-                r#"["7",{"Lock":{"reason":"reboot","roll":"r1"}}]"#,
-                SharedRequest::Lock { reason: "reboot".to_owned(), roll: "r1".to_owned() },
-            ),
-            (r#"["7","Unlock"]"#, SharedRequest::Unlock),
-            (
-                r#"["7",{"Mark":{"id":"r1","mark":"Began"}}]"#,
-                SharedRequest::RecordStep { id: "r1".to_owned(), mark: StepResult::Began },
-            ),
-            (r#"["7",{"Token":{"reason":"it hangs"}}]"#, SharedRequest::Token { reason: "it hangs".to_owned() }),
-            (r#"["7",{"Tell":"ReleaseToken"}]"#, SharedRequest::Notify(Notification::ReleaseToken)),
-        ] {
-            assert_eq!(serde_json::from_str(line).ok(), Some(("7".to_owned(), request.clone())), "{line}");
-            assert_eq!(serde_json::to_string(&("7", request)).ok().as_deref(), Some(line));
-        }
-        let state = SharedState {
-            lock: LockSeen::Free,
-            roll: RollTask::Rest,
-            cluster_stop: None,
-            witnesses: Vec::new(),
-            upgrade: None,
-            change: None,
-            damaged: Vec::new(),
-            unproven: Vec::new(),
-            awaited: Vec::new(),
-            is_applied: false,
-            is_braked: false,
-            actions_off: Vec::new(),
-            are_switches_unproven: false,
-            watchdog_off: None,
-        };
-        let reply = r#"{"Seen":{"lock":"Free","roll":"Rest","power_down":null,"witnesses":[]}}"#;
-        assert_eq!(SharedReply::State(SharedOutcome::Seen(state)).line(), reply);
-    }
 }

@@ -80,12 +80,9 @@ async fn peers(config: &Config, store: &Store) -> Option<BTreeMap<BrokerId, Brak
     let others = online.into_iter().filter(|it| it.node != config.this_node().name);
     let peers = others.filter_map(|online| {
         let node = config.nodes.iter().find(|node| node.name == online.node)?;
-        // kafka-node 0.5.0 tells only the free space, once a minute.
-        let is_old_and_full =
-            online.facts.disks.is_empty() && online.facts.disk_free_percent.is_some_and(|free| free < 5);
         let facts = online.facts.brake.unwrap_or_default();
         // Nor can the cluster count on a node whose quorum member is down, or that is about to stop.
-        let is_tight = facts.is_tight || is_old_and_full || !online.seen.healthy;
+        let is_tight = facts.is_tight || !online.seen.healthy;
         Some((node.broker, BrakeFacts { is_tight, ..facts }))
     });
     Some(peers.collect())

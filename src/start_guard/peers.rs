@@ -1,8 +1,7 @@
 //! Asks another node what its disks have: its broker if that runs, or else the supervisor that stands in for it.
 //!
 //! Any host can ask a supervisor, so in a secured cluster its reply names no partitions. The rest can only make the asking
-//! node wait, or end a wait that has a limit anyway. So it needs no proof: a false reply allows no more than silence
-//! does, and that of kafka-node 0.6.0 counts.
+//! node wait, or end a wait that has a limit anyway. So it needs no proof: a false reply allows no more than silence does.
 //!
 //! Effects: TCP connections to other nodes; through `stand_in`, a listener. The requests to brokers are only for
 //! short-lived processes.

@@ -77,7 +77,6 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         StopWithoutQuorum,
         SessionExpired,
         StopNeedsQuorum,
-        OtherBrokers { nodes: nodes() },
         KafkaFirst { role },
         MemberFirst { role },
     ]

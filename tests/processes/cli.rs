@@ -91,8 +91,7 @@ fn without_a_configuration_every_command_exits_with_78() {
             &["lock"],
             &["roll", "status"],
             &["stop"],
-            &["status", "--cluster"],
-            &["elect-leaders"]
+            &["status", "--cluster"]
         ]
     ));
 }

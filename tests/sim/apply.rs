@@ -144,35 +144,6 @@ fn automation_keeps_the_pause_of_the_change_that_it_replaces() {
 }
 
 #[test]
-fn a_pause_is_refused_while_a_node_would_drop_it() {
-    let refusal = |seed| {
-        let mut world = pausing(seed);
-        world.release = "0.6.0";
-        Schedule::new(world).apply_once().unwrap().err()
-    };
-    let names_node = |text: String| text.contains("node1: node-too-old: ") && text.contains("--pause-after-first");
-    assert!((0..10).filter_map(refusal).any(names_node));
-}
-
-#[test]
-fn no_node_sets_itself_up_while_one_would_drop_the_request() {
-    let has_new = |world: &World| world.machines.len() > world.old && world.machines.iter().all(|it| !it.is_dead);
-    let mut world = (0..).map(|seed| World::new(seed, REAL)).find(has_new).expect("a seed").with_firewalls();
-    world.release = "0.3.0";
-    let refusal = Schedule::new(world).apply_once().unwrap().expect_err("a refusal");
-    assert!(refusal.contains("not automatic") && refusal.contains("runs kafka-node 0.3.0"), "{refusal}");
-}
-
-#[test]
-fn a_job_is_refused_while_a_node_is_too_old_for_it() {
-    let refusal = Schedule::new(World::new(0, REAL)).ask_for_a_job("0.3.0").unwrap();
-    assert!(
-        refusal.starts_with("cannot even out the brokers") && refusal.contains("runs kafka-node 0.3.0"),
-        "{refusal}"
-    );
-}
-
-#[test]
 fn a_difference_is_found_during_a_job() {
     let [same, other] = Schedule::new(World::new(0, REAL)).apply_during_a_job().unwrap();
     assert_eq!(same, Ok(false));

@@ -15,7 +15,7 @@ use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::tasks::{Action, of_duty};
 use kafka_node_core::apply::worker::{ApplyWorker, Site};
 use kafka_node_core::cluster::documents::error::DocumentError;
-use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
+use kafka_node_core::cluster::documents::presence::OnlineNode;
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::cluster::documents::workflow::Workflow;
@@ -42,9 +42,6 @@ struct World {
     writes: RefCell<Vec<usize>>,
     plans: RefCell<u64>,
     stalls: RefCell<Stalls>,
-    /// The kafka-node of the second worker, if that runs.
-    release: Option<&'static str>,
-    largest_batch: RefCell<usize>,
 }
 
 impl Documents for World {
@@ -70,11 +67,7 @@ impl Documents for World {
     }
 
     async fn online(&self) -> Result<Vec<OnlineNode>, DocumentError> {
-        let line = br#"{"v": 1, "machine": "m", "boot": "b", "version": "", "well": true, "words": "", "config": ""}"#;
-        let mut other = presence::parse(NodeName::new("n2"), line, Duration::ZERO).expect("a presence");
-        let Some(release) = self.release else { return Ok(Vec::new()) };
-        other.seen.version = release.to_owned();
-        Ok(vec![other])
+        panic!("a move needs no presence")
     }
 
     async fn pause(&self, span: Duration) {
@@ -114,7 +107,6 @@ impl Site for &World {
         let behind = self.stalls.borrow_mut().behind(Moment::from_origin(cluster.now), &observed);
         let decision = decide(&Observed { scope, behind, ..observed }, &values, goal, throttle, mode, moving);
         assert!(cluster.written > 0 || !matches!(decision.round, Round::Waits(_)), "{:?}", decision.round);
-        self.largest_batch.replace_with(|most| decision.moving.batch.len().max(*most));
         Ok(decision)
     }
 
@@ -137,21 +129,16 @@ struct Run {
     cluster: Cluster,
     writes: Vec<usize>,
     plans: u64,
-    largest_batch: usize,
 }
 
 fn run(cluster: Cluster, goal: Goal) -> Run {
-    run_beside(Some("0.4.0"), cluster, goal)
-}
-
-fn run_beside(release: Option<&'static str>, cluster: Cluster, goal: Goal) -> Run {
     let (mut flow, node) = (Workflow::new(vec![Stage::Move { goal }]), NodeName::new("n1"));
     flow.start("c1", "root", "");
     let (fingerprint, moving, parts) = Default::default();
     let workers = vec![node.to_string(), "n2".to_owned()];
     let change = Some(Change { flow, fingerprint, throttle: THROTTLE, workers, beat: 0, moving, rests: false, parts });
     let doc = ApplyDoc { change, ..ApplyDoc::default() }.render();
-    let world = World { cluster: cluster.into(), doc: doc.into(), release, ..World::default() };
+    let world = World { cluster: cluster.into(), doc: doc.into(), ..World::default() };
     let is_active = || ApplyDoc::parse(world.doc.borrow().as_bytes()).unwrap().change.unwrap().is_active(None);
     while is_active() {
         assert!(world.cluster.borrow().now < Duration::from_secs(6 * 3600), "{}", world.doc.borrow());
@@ -160,12 +147,7 @@ fn run_beside(release: Option<&'static str>, cluster: Cluster, goal: Goal) -> Ru
         let shift = pin!(work::<_, UpgradeDoc>(&world, &node, None, &mut worker));
         assert!(matches!(shift.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(_))));
     }
-    let run = Run {
-        cluster: world.cluster.take(),
-        writes: world.writes.take(),
-        plans: world.plans.take(),
-        largest_batch: world.largest_batch.take(),
-    };
+    let run = Run { cluster: world.cluster.take(), writes: world.writes.take(), plans: world.plans.take() };
     let (seconds, largest) = (run.cluster.now.as_secs(), run.writes.iter().copied().max().unwrap_or(0));
     println!("{seconds} s, {} plans, {} writes of at most {largest} bytes", run.plans, run.writes.len());
     assert!(run.cluster.settings.is_empty(), "{:?}", run.cluster.settings);
@@ -260,13 +242,4 @@ fn moves_that_starve_each_other_end_one_after_the_other() {
         assert!(cluster.partitions.iter().all(|it| !it.replicas.contains(&BrokerId(3))));
         assert!(cluster.now.as_secs() < 2400 && (1..=count).contains(&cluster.cancelled), "{}", cluster.cancelled);
     }
-}
-
-#[test]
-fn a_batch_that_0_3_0_could_take_over_is_no_larger_than_its_own() {
-    let largest = |release| {
-        let (cluster, goal) = with_dead_broker(200, GIB / 2, |at| at);
-        run_beside(release, cluster, goal).largest_batch
-    };
-    assert_eq!([Some("0.3.0"), None, Some("0.4.0")].map(largest), [50, 50, 200]);
 }

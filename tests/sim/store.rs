@@ -202,7 +202,7 @@ impl World {
     pub fn exchange(&mut self, node: usize, presence: Presence) -> SharedOutcome {
         let witnesses = self.others(node).filter(|_| !presence.silent.is_empty()).filter_map(|other| {
             let Presence { session, silent, .. } = &self.store.presences[other].as_ref()?.presence;
-            Some(Witness { node: name(other), session: *session, silent: silent.clone(), needs_quorum: false })
+            Some(Witness { node: name(other), session: *session, silent: silent.clone() })
         });
         let (witnesses, instance) = (witnesses.collect(), self.nodes[node].instance);
         if self.store.presences[node].as_ref().is_none_or(|it| it.instance != instance || it.presence != presence) {

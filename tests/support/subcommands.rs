@@ -32,7 +32,6 @@ pub const WRITING: [(Meeting, &[&str]); 5] = [
             "apply reset",
             "apply resume",
             "backup",
-            "elect-leaders",
             "key adopt",
             "key create",
             "lock release",
@@ -48,7 +47,6 @@ pub const WRITING: [(Meeting, &[&str]); 5] = [
             "stop",
             "sweep",
             "upgrade reset",
-            "upgrade-work",
             "verify",
             "warm",
             "watchdog off",
@@ -74,12 +72,11 @@ pub const WRITING: [(Meeting, &[&str]); 5] = [
 ];
 
 /// Subcommands that write, but that no test gives to that cluster, each with the reason.
-pub const NOT_GIVEN: [(&[&str], &str); 5] = [
+pub const NOT_GIVEN: [(&[&str], &str); 4] = [
     (
         &["run", "child", "probe-disks", "write-back"],
         "the supervisor and its children, which run in each of those tests",
     ),
-    (&["share"], "it passes a request of an earlier supervisor to the code of `child`"),
     (&["init", "try", "try-node"], "they make a new cluster"),
     (&["setup", "setup-directories", "setup-unit"], "they change the machine and not the cluster; see the test bed"),
     (&["reboot"], "it reboots the machine, and writes only the lock, as `roll restart` does; see the test bed"),

@@ -114,7 +114,7 @@ fn every_verb_has_a_page_and_completions_know_it() {
         for shell in ["kafka-node.bash", "_kafka-node", "kafka-node.fish"] {
             let text = std::fs::read_to_string(pages.join("completions").join(shell)).expect(shell);
             assert!(text.contains(name), "{shell} does not know {name}");
-            assert!(!text.contains("elect-leaders"), "{shell} offers hidden commands");
+            assert!(!text.contains("probe-disks"), "{shell} offers hidden commands");
         }
     }
     let keys = std::fs::read_to_string(pages.join("man/kafka-node.toml.5")).expect("the page of the keys");

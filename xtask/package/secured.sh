@@ -8,5 +8,3 @@ state() {
 }
 # A release before 0.4.0 would start this node without logins and TLS.
 is_secured() { state security | grep -qx -e used -e closed; }
-# After "cert passwords" the nodes have a user that a release before 0.5.0 would deny.
-has_new_user() { state kafka.login | grep -q ' user_kafka-node-'; }

@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::apply::report::NodeReport;
-use crate::cluster::documents::presence::{OnlineNode, cannot_follow};
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::config::{Config, Node};
 use crate::membership::placement::Job;
 use crate::model::ObjectionCode::{
-    BrokerDown, ClusterUnavailable, JobUnfinished, NodeSilent, NodeTooOld, OtherCommand, RollInProgress, SetupFailed,
+    BrokerDown, ClusterUnavailable, JobUnfinished, NodeSilent, OtherCommand, RollInProgress, SetupFailed,
     UpgradeInProgress,
 };
 use crate::model::{Objection, Presence};
 use crate::plan::inter_broker;
 use crate::upgrade::stages::document::UpgradeDoc;
-use crate::workflow::setup::{SetupPlan, failures, with_old_node};
+use crate::workflow::setup::{SetupPlan, failures};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::document::{ApplyDoc, Change, Parts, Survey};
@@ -151,7 +151,6 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             // The planner would take the moves of the job for those of an aborted change.
             let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
             let new = BTreeSet::from_iter(reports.iter().flat_map(|it| it.new_nodes.clone()));
-            let nodes = Vec::from_iter(reports.iter().map(|it| it.node.clone()));
             let mut planned = match self.planner.plan(request, reports, known).await {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
@@ -200,19 +199,11 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     planned.notes.push("this change keeps --pause-after-first from the change that it replaces".into());
                 }
                 if inherits || request.pause_after_first {
-                    self.add_pause(&mut planned, &nodes).await?;
+                    planned.add_pause();
                 }
             }
             return Ok(Comparison::Planned(planned, Box::new(doc)));
         }
-    }
-
-    /// Plans the pause after the first node, if all `nodes` can follow it.
-    async fn add_pause(&self, planned: &mut Planned, nodes: &[String]) -> Result<(), CommandError> {
-        planned.add_pause();
-        let online = self.documents.online().await.map_err(CommandError::unavailable)?;
-        let objections = cannot_follow("--pause-after-first", nodes.iter().map(String::as_str), &online);
-        if objections.is_empty() { Ok(()) } else { Err(refused(None, objections)) }
     }
 
     /// Stores what was `planned` from the document `before`.
@@ -327,12 +318,6 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             }
             let online =
                 self.documents.online().await.map_err(|error| ClusterUnavailable.because(error.to_string()))?;
-            let is_old = |it: &&OnlineNode| it.seen.is_older_than(&[0, 4]);
-            if let Some(OnlineNode { node, seen, .. }) = online.iter().find(is_old).filter(|_| job.is_some()) {
-                let version = &seen.version;
-                let text = format!("{node} runs kafka-node {version}, which lacks this job: update its package first");
-                return Ok(Err(vec![NodeTooOld.because(text)]));
-            }
             let silent = match silent(self.config, reports, &online) {
                 Ok(silent) => silent,
                 Err(objections) => return Ok(Err(objections)),
@@ -345,10 +330,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     || refused(job, vec![OtherCommand.because("another kafka-node apply still sets up the nodes")]);
                 return silent.iter().all(is_new).then_some(Ok(Surveyed::SetUp)).ok_or_else(busy);
             }
-            let mut reports = sorted(self.config, reports);
-            if let Some(setup) = with_old_node(&online) {
-                reports.iter_mut().for_each(|report| report.setup.clone_from(&setup));
-            }
+            let reports = sorted(self.config, reports);
             if may_set_up
                 && silent.iter().all(is_new)
                 && let Some(due) = setup::due(self.config, &reports, silent.is_empty())
@@ -386,11 +368,6 @@ fn silent<'a>(
     let report = |node: &Node| reports.iter().find(|report| report.node == node.name.as_str());
     let silent: Vec<&Node> =
         config.nodes.iter().filter(|it| report(it).is_none() && (!it.leaves || runs(it))).collect();
-    let is_old = |node: &&&Node| presence(node).is_some_and(|it| it.is_older_than(&[0, 3]));
-    if let Some(old) = silent.iter().find(is_old) {
-        let text = format!("{} runs a kafka-node without apply: update its package first", old.name);
-        return Err(vec![NodeTooOld.because(text)]);
-    }
     // A typing error is the same on all nodes, and this node answers first.
     let own = report(config.this_node())
         .filter(|it| it.needs_setup.is_empty() && it.blocked_by.is_empty() && !it.setup.provides_files);

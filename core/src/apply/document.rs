@@ -5,8 +5,6 @@
 //! - One process at a time works for the cluster. It may write only while `beat` has the value that it wrote last, and
 //!   it writes before each effect that must be undone later.
 //! - The work of an aborted change goes on until the cluster has none of its throttles, also beside the next change.
-//! - kafka-node 0.3.0 cannot read the document while a job has work left. It would take the job for a move that is
-//!   complete, and drop it with its next write.
 
 use std::time::Duration;
 
@@ -21,7 +19,7 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::membership::moves::{DEFAULT_THROTTLE, Memory, Mode, Moving};
 use crate::membership::placement::Job;
 use crate::model::documents::APPLY;
-use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, WorkKind, WorkTask, released_texts};
+use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, WorkKind, WorkTask};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
@@ -44,7 +42,7 @@ pub const EDITED: &str =
 pub(super) const ROLL_REASON: &str = "apply, step";
 /// The format version of a document whose job has work left, or whose change secures the cluster.
 const JOB_FORMAT: u64 = 2;
-/// That of an unfinished change with a planned pause, which kafka-node 0.6.0 would drop with its next write.
+/// That of an unfinished change with a planned pause.
 const LATEST_FORMAT: u64 = 3;
 /// The end of the id of a change that undoes an aborted one.
 const BACK: &str = "-back";
@@ -261,7 +259,8 @@ impl ApplyDoc {
 
     /// Whether `roll` is a stage of any change.
     pub fn is_own(roll: &RollDoc) -> bool {
-        roll.is_of_apply.unwrap_or_else(|| released_texts::says_stage_of_apply(&roll.because))
+        // In a roll that kafka-node 0.4.0 has stored, only the words say so.
+        roll.is_of_apply.unwrap_or_else(|| roll.because.starts_with("apply, step"))
     }
 
     /// The document after `edit` of its change. Fails if that is no longer the change and the stage of `known`.

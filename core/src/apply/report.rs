@@ -8,12 +8,11 @@ use crate::config::Node;
 use crate::config::node_logins::LoginStep;
 use crate::config::security::SecurityPhase;
 use crate::membership::servers::ServerData;
-use crate::model::{Objection, ObjectionCode, Role, released_texts};
+use crate::model::{Objection, ObjectionCode, Role};
 use crate::plan::diff::BOOTSTRAP;
 use crate::workflow::setup::NodeSetup;
 
-/// Other nodes read it, so it has no secrets. The fields that are skipped when empty are missing in the report of
-/// kafka-node 0.3.0, and in every report that such a node has rewritten.
+/// Other nodes read it, so it has no secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
@@ -63,7 +62,7 @@ pub struct NodeReport {
     pub blocked_by: Vec<String>,
     /// Why this node must not be reloaded or restarted with these files, as lines for an operator.
     pub problems: Vec<String>,
-    /// The code of each problem. kafka-node 0.4.0 drops them.
+    /// The code of each problem.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<String>,
     /// What the operator should know before the change.
@@ -86,7 +85,7 @@ pub struct Restart {
     pub role: Role,
     /// A few short lines, such as `-Xmx1g -> -Xmx2g`.
     pub reasons: Vec<String>,
-    /// The properties that change, at most [`Restart::MOST_KEYS`]. kafka-node 0.4.0 drops them.
+    /// The properties that change, at most [`Restart::MOST_KEYS`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<String>>,
 }
@@ -99,10 +98,7 @@ impl Restart {
 
     /// Whether `key`, one of the [`Restart::DECISIVE_KEYS`], gets another value.
     pub fn changes(&self, key: &str) -> bool {
-        match &self.keys {
-            Some(keys) => keys.iter().any(|it| it == key),
-            None => self.reasons.iter().any(|reason| released_texts::says_changed(reason, key)),
-        }
+        self.keys.iter().flatten().any(|it| it == key)
     }
 }
 
@@ -138,14 +134,5 @@ impl NodeReport {
     /// before the old ones close.
     pub fn limits_for_moving_clients(&self) -> Option<String> {
         self.setup.limited.clone().filter(|_| self.security[0] < SecurityPhase::Closed)
-    }
-
-    /// The JVM, the key and the running value of each property that gets another value, as far as the reasons of an old
-    /// node's restarts name it. Later nodes report their `ids` and `server_lines`, which say the same.
-    pub(super) fn replaced_values_of_old_node(&self) -> impl Iterator<Item = (Role, &str, &str)> {
-        self.restarts.iter().filter(|restart| restart.keys.is_none()).flat_map(|restart| {
-            let replaced = restart.reasons.iter().filter_map(|reason| released_texts::replaced_value(reason));
-            replaced.map(|(key, value)| (restart.role, key, value))
-        })
     }
 }

@@ -70,7 +70,7 @@ pub enum Stage {
     Znodes {
         protects: bool,
     },
-    /// These nodes store a step on the way to the logins of bundles with this `user`. Nodes before 0.5.0 do not know it.
+    /// These nodes store a step on the way to the logins of bundles with this `user`.
     Logins {
         step: LoginStep,
         user: String,

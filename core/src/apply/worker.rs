@@ -3,8 +3,6 @@
 //!
 //! Effects: through `Documents` and the `Site`.
 
-use std::collections::BTreeSet;
-
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, RoundTiming, Scope};
@@ -63,8 +61,6 @@ pub struct ApplyWorker<'a, D, S> {
     hurries: bool,
     /// For the next rolling restart.
     order: Vec<NodeName>,
-    /// The nodes that were seen with kafka-node 0.4.0 or later.
-    updated: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -150,7 +146,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             timing: RoundTiming::default(),
             hurries: false,
             order: Vec::new(),
-            updated: BTreeSet::new(),
         }
     }
 
@@ -311,9 +306,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
     async fn decide_round(&mut self, change: &Change, goal: &Goal, mode: Mode) -> Result<Decision, String> {
         let begun = self.documents.now();
         let scope = self.timing.scope(begun, self.last_write.map(|write| write.at), mode, &self.moving);
-        if scope == Scope::Whole {
-            self.moving.memory.has_old_worker = self.has_old_worker(change).await;
-        }
         self.moving.memory.is_inherited = change.has_inherited_moves() && !change.flow.is_over(None);
         let decision = self.site.look(goal, change.throttle, mode, &self.moving, scope).await?;
         self.timing.has_looked(scope, begun, self.documents.now());
@@ -328,19 +320,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         }
         self.renew(change).await?;
         self.site.move_replicas(effect).await
-    }
-
-    /// Whether kafka-node 0.3.0 could take the work over. A node that is down may return with it. It reads no job.
-    async fn has_old_worker(&mut self, change: &Change) -> bool {
-        let is_doubtful = |updated: &BTreeSet<String>| {
-            change.job().is_none() && change.workers.iter().any(|it| it != self.node.as_str() && !updated.contains(it))
-        };
-        if is_doubtful(&self.updated) {
-            let online = self.documents.online().await.unwrap_or_default();
-            let updated = online.iter().filter(|it| !it.seen.is_older_than(&[0, 4]));
-            self.updated.extend(updated.map(|it| it.node.to_string()));
-        }
-        is_doubtful(&self.updated)
     }
 
     /// Writes as the worker if the last write is old. A node that cannot even read the cluster never gets here, so

@@ -107,7 +107,7 @@ pub enum Doubt {
     Needed(Need),
     #[error("it is catching up, which explains the load on its disk")]
     CatchesUp,
-    #[error("{0} has published no recent figures; that needs kafka-node 0.6, and clocks that agree")]
+    #[error("{0} has published no recent figures; that needs clocks that agree")]
     Unknown(NodeName),
     #[error("the disk of {0} is not much faster")]
     AlikeSlow(NodeName),

@@ -110,7 +110,6 @@ pub struct NodeFacts {
     /// The code and the sentence if a check holds back the start of a JVM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<(String, String)>,
-    /// `None` before kafka-node 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceUse>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
@@ -118,10 +117,10 @@ pub struct NodeFacts {
     pub sent_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
-    /// It follows the switches of single actions, and tells its history to other nodes. kafka-node 0.6.0 does neither.
+    /// Always set. Without it, kafka-node 0.7.0 takes this node for one that has no switches of single actions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub knows_actions: bool,
-    /// It follows plans that wait for a person. kafka-node 0.6.0 cannot read those.
+    /// The same for plans that wait for a person.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub can_wait: bool,
     /// The action `finish-upgrade` only reports on this node.
@@ -218,9 +217,6 @@ pub struct Witness {
     pub session: Option<SessionId>,
     /// Nodes that this witness has found dead.
     pub silent: Vec<NodeName>,
-    /// The node is stopping or about to stop, and runs an older release of kafka-node that cannot stop a broker without
-    /// a ZooKeeper quorum.
-    pub needs_quorum: bool,
 }
 
 /// The result of reading the documents that the supervisors share.

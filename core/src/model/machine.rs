@@ -38,7 +38,7 @@ pub enum ChallengeOutcome {
 pub enum NotFencedReason {
     #[error("kafka-node on it still answers through ZooKeeper; check the network between the nodes")]
     SupervisorAnswers,
-    #[error("kafka-node on it cannot be asked whether it is alive; it needs version 0.3.0 for that")]
+    #[error("kafka-node on it cannot be asked whether it is alive")]
     SupervisorUnsupported,
     #[error("the broker still reaches the active controller; check the network between the nodes")]
     BrokerFetches,

@@ -46,7 +46,6 @@ mod outcome;
 mod partition;
 mod port_clients;
 mod reason;
-pub mod released_texts;
 mod resources;
 pub mod settings;
 mod shortage;

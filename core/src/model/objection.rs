@@ -145,7 +145,6 @@ impl Objection {
     }
 
     /// What `node` has answered: its `problems` are the lines of [`Objection`]s, and `codes` are their codes.
-    /// kafka-node 0.4.0 sends no codes, and drops those of other nodes when it adds its own answer.
     pub fn of_answer(node: &str, problems: &[String], codes: &[String]) -> Vec<Objection> {
         let objection = |(index, line): (usize, &String)| match codes.get(index) {
             Some(code) => Objection::new(code, line.strip_prefix(&format!("{code}: ")).unwrap_or(line)),

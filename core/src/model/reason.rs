@@ -229,11 +229,6 @@ pub enum WaitReason {
     )]
     StopNeedsQuorum,
     /// Without a quorum these brokers would hang during their shutdown until they are killed.
-    #[error(
-        "ZooKeeper keeps running until the brokers on {} have finished their shutdown (at most for the time in [stop] grace): those nodes run an older kafka-node, which cannot stop a broker without a quorum",
-        List(.nodes, ", ")
-    )]
-    OtherBrokers { nodes: Vec<NodeName> },
     #[error("{} keeps running until Kafka has stopped", .role.name())]
     KafkaFirst { role: Role },
     /// Kafka waits for the quorum member on this node. If the other members are ready, but this one does not join them
@@ -331,7 +326,6 @@ impl WaitReason {
             WaitReason::StopWithoutQuorum => "stop-without-quorum",
             WaitReason::SessionExpired => "session-expired",
             WaitReason::StopNeedsQuorum => "stop-needs-quorum",
-            WaitReason::OtherBrokers { .. } => "other-brokers",
             WaitReason::KafkaFirst { .. } => "kafka-first",
             WaitReason::MemberFirst { role: Role::Controller } => "controller-first",
             WaitReason::MemberFirst { .. } => "zookeeper-first",

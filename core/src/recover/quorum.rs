@@ -110,7 +110,7 @@ pub enum Refusal {
     )]
     MajorityLeft(Vec<NodeName>),
     #[error(
-        "there is no proof that the reply \"no data\" comes from {}: kafka-node 0.6.0 and a node with other passwords \
+        "there is no proof that the reply \"no data\" comes from {}: a node with other passwords \
          cannot prove it",
         names(.0)
     )]

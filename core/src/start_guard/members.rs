@@ -38,26 +38,13 @@ impl Claim {
 
 /// Decides for the member at the index `own` of `claims`, which are in the order of the configuration.
 ///
-/// A claim without proof may be a stranger's, or that of a node with kafka-node 0.6.0. So the member starts only if that
-/// is right in both cases. Such a node believes this one and starts first, and its JVM then gives the proof.
+/// A claim without proof may be a stranger's, or that of a node with other passwords. So the member starts only if that
+/// is right in both cases.
 pub fn start_among(claims: &[Claim], own: usize, is_dynamic: bool) -> EmptyStart {
     let decide = if is_dynamic { empty_dynamic_start } else { empty_start };
     let if_true = decide(&Vec::from_iter(claims.iter().map(|claim| claim.state)), own);
     let if_false = decide(&Vec::from_iter(claims.iter().map(|claim| claim.proven())), own);
     if if_true == if_false { if_true } else { EmptyStart::Wait }
-}
-
-/// The member that must start in the place of the one at `own`, whose turn it would be if it believed all `claims`.
-///
-/// A node with kafka-node 0.6.0 waits for that turn, so both would wait for ever. Its vote is as good as this one's, and
-/// a stranger has none.
-pub fn substitute(claims: &[Claim], own: usize, is_dynamic: bool) -> Option<usize> {
-    let believed = Vec::from_iter(claims.iter().map(|claim| Claim::believed(claim.state)));
-    let is_next = start_among(&believed, own, is_dynamic) == EmptyStart::Join;
-    let is_empty = |claim: &Claim| matches!(claim.state, Voter::New | Voter::Emptied);
-    let are_jvms_proven = claims.iter().all(|claim| is_empty(claim) || !claim.lacks_proof);
-    let waits = start_among(claims, own, is_dynamic) == EmptyStart::Wait;
-    claims.iter().position(|claim| claim.lacks_proof && is_next && are_jvms_proven && waits)
 }
 
 fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
@@ -152,23 +139,6 @@ mod tests {
     fn claims(proven: &[Voter], unproven: &[Voter]) -> Vec<Claim> {
         let unproven = unproven.iter().map(|state| Claim { state: *state, lacks_proof: true });
         proven.iter().copied().map(Claim::believed).chain(unproven).collect()
-    }
-
-    #[test]
-    fn a_member_gives_away_only_its_own_turn_beside_proven_jvms() {
-        use Voter::{InQuorum, New, Running, Silent};
-        let cases: [(&[Voter], &[Voter], Option<usize>); 7] = [
-            (&[New, Running], &[New], Some(2)),
-            (&[New, Running, Running], &[New, New], Some(3)),
-            (&[New, Running, New], &[], None),
-            (&[New], &[New, New], None),
-            (&[New], &[New, Running], None),
-            (&[New, InQuorum], &[New], None),
-            (&[New, Running, Silent, New], &[New], None),
-        ];
-        for (proven, unproven, expected) in cases {
-            assert_eq!(substitute(&claims(proven, unproven), 0, false), expected, "{proven:?}, {unproven:?}");
-        }
     }
 
     #[test]

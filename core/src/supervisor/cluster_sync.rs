@@ -172,7 +172,6 @@ impl Supervisor {
         if let SharedOutcome::Seen(shared) = &outcome {
             self.count_witnesses(now, &shared.witnesses);
         }
-        let stays_for_older_nodes = !self.older_nodes(now).is_empty();
         let unread = matches!(outcome, SharedOutcome::Unread(_));
         self.cluster.is_unread = unread;
         let expects_change =
@@ -183,7 +182,7 @@ impl Supervisor {
                 Role::Controller if expects_change => LOCK_AGAIN,
                 Role::Controller => TOPIC_INTERVAL,
                 // A failed read may mean that a machine is vanishing, and with it the ZooKeeper server of this session.
-                Role::ZooKeeper | Role::Kafka if unread || stays_for_older_nodes => WITNESS_INTERVAL,
+                Role::ZooKeeper | Role::Kafka if unread => WITNESS_INTERVAL,
                 Role::ZooKeeper | Role::Kafka => self.machines.witness_interval().unwrap_or(SHARED_INTERVAL),
             },
         );

@@ -168,11 +168,7 @@ impl Supervisor {
         };
         match service.role() {
             Role::ZooKeeper | Role::Controller if stops && reasons.is_empty() => {
-                let nodes = self.older_nodes(now);
-                reasons.push(match nodes.is_empty() {
-                    true => WaitReason::KafkaFirst { role: service.role() },
-                    false => WaitReason::OtherBrokers { nodes },
-                });
+                reasons.push(WaitReason::KafkaFirst { role: service.role() });
             }
             Role::Kafka if matches!(service.state, State::Waiting(_)) => {
                 if let Some(fencing) =

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use crate::config::{Gate, SHUTDOWN_LIMIT};
 use crate::model::{
-    Automatic, Drain, HangKind, InSyncOutcome, Moment, NodeName, NodeState, Notice, Progress, Role, RunId,
-    SignalReason, StopCause, WaitReason,
+    Automatic, Drain, HangKind, InSyncOutcome, Moment, NodeState, Notice, Progress, Role, RunId, SignalReason,
+    StopCause, WaitReason,
 };
 
 use super::down_request::{DownRequest, Phase, Purpose};
@@ -50,8 +50,6 @@ pub(super) struct Stop {
     is_recovery: bool,
     /// The delay of Kafka's stop was announced.
     delay_announced: bool,
-    /// The supervisor has logged that ZooKeeper keeps running for brokers of other nodes.
-    stay_announced: bool,
     pub(super) quorum: Quorum,
     /// Set once both services have stopped: whether cleanly.
     pub(super) finished: Option<bool>,
@@ -131,7 +129,6 @@ impl Supervisor {
             no_waits: false,
             is_recovery: false,
             delay_announced: false,
-            stay_announced: false,
             quorum: Quorum::There,
             finished: None,
         });
@@ -161,14 +158,6 @@ impl Supervisor {
             || ((self.jvms.quorum() == Role::Controller || !self.may_elect()) && !self.quorum(now));
         if !given_up && self.fencing.pending_since().is_some_and(|since| now.since(since) < FENCE_AT_STOP) {
             return; // close the dead broker's session while ZooKeeper is still running
-        }
-        let nodes = if given_up { Vec::new() } else { self.older_nodes(now) };
-        if !nodes.is_empty() {
-            if let Some(stop) = self.leaving.stop_mut().filter(|stop| !stop.stay_announced) {
-                stop.stay_announced = true;
-                self.out.say(Notice::Waits { role: self.jvms.quorum(), reason: WaitReason::OtherBrokers { nodes } });
-            }
-            return;
         }
         let (reason, grace) = (self.signal_reason(), self.out.policy.zookeeper_grace());
         members.iter().for_each(|role| self.jvms[*role].terminate(now, reason, grace, &mut self.out));
@@ -202,21 +191,6 @@ impl Supervisor {
         }
         let keeps_one = self.jvms.iter().any(|service| !service.is_down() && self.keeps(service.role()));
         if keeps_one { SignalReason::Roll } else { SignalReason::Stop }
-    }
-
-    /// Nodes that are stopping too, and whose kafka-node is too old to stop a broker without a quorum. This node's
-    /// ZooKeeper keeps running for their brokers.
-    pub(super) fn older_nodes(&self, now: Moment) -> Vec<NodeName> {
-        let stays = self.stays_until().is_some_and(|until| now < until) && self.jvms.member().ready().is_some();
-        let witnesses = self.cluster.shared.iter().filter(|_| stays).flat_map(|shared| &shared.witnesses);
-        witnesses.filter(|witness| witness.needs_quorum).map(|witness| witness.node.clone()).collect()
-    }
-
-    /// Until when ZooKeeper keeps running at most for the brokers of [`Supervisor::older_nodes`]; `None` until this
-    /// node's own broker has stopped, and after a second stop request.
-    fn stays_until(&self) -> Option<Moment> {
-        self.leaving.stop().filter(|stop| !stop.no_waits && self.jvms.broker().is_down())?;
-        Some(self.end_of_wait(self.jvms.broker().since))
     }
 
     /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
@@ -354,7 +328,7 @@ impl Supervisor {
         }
         if service.is_over() || self.keeps(Role::Kafka) {
             let fenced_by = self.fencing.pending_since().map(|since| since + FENCE_AT_STOP);
-            return earliest([fenced_by, self.stays_until()].map(|at| at.filter(|at| *at > self.last_advance)));
+            return fenced_by.filter(|at| *at > self.last_advance);
         }
         let live = service.live()?;
         Some((live.watch.last + DEFER_PATIENCE).min(self.end_of_wait(stop.since)))

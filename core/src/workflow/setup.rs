@@ -10,7 +10,6 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::documents::presence::OnlineNode;
 use crate::model::Objection;
 use crate::model::ObjectionCode::SetupFailed;
 
@@ -155,13 +154,6 @@ impl UnitReply {
         }
         setup
     }
-}
-
-/// What counts in place of each node's answer if the nodes cannot be asked to set themselves up. kafka-node 0.3.0 drops
-/// that request when it adds its answer.
-pub fn with_old_node(online: &[OnlineNode]) -> Option<NodeSetup> {
-    let old = online.iter().find(|it| it.seen.is_older_than(&[0, 4]))?;
-    Some(NodeSetup::impossible(format!("{} runs kafka-node {}", old.node, old.seen.version)))
 }
 
 /// The steps that a command shows and then requests: each step with its nodes.

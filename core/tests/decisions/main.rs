@@ -6,11 +6,11 @@ mod assessment;
 #[allow(dead_code)] // each test program needs a part of it
 #[path = "../../../tests/support/builder.rs"]
 mod builder;
+mod codes_and_words;
 #[path = "../../../tests/support/codes_in_source.rs"]
 mod codes_in_source;
 mod handover;
 mod moves;
-mod old_nodes;
 mod placement;
 mod rebuild;
 mod recover;

@@ -13,7 +13,7 @@ use kafka_node_core::model::{
     FailoverOutcome, FenceOutcome, HangKind, InSyncOutcome, LockSeen, Modes, Moment, NodeName, OffScope, Partitions,
     PeerView, PreflightOutcome, Presence, Progress, QuorumAnswer, QuorumRole, ReadinessLevel, RegistrationOutcome,
     Remedy, Rng, Role, Roles, RollTask, RunId, ServiceState, SessionId, SharedOutcome, SharedState, SpawnFailure,
-    StalledDirectory, StopCause, TokenOutcome, WaitReason, WatchdogOff, Witness,
+    StalledDirectory, StopCause, TokenOutcome, WaitReason, WatchdogOff,
 };
 use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, Policy, Probe, RunFact, Supervisor};
 
@@ -491,75 +491,9 @@ impl Driver {
         asked.expect("it exchanges news with the other nodes")
     }
 
-    /// The other nodes reply. A node of an older release may need a quorum for its stop.
-    fn hears(&mut self, needs_quorum: bool) {
-        let node = NodeName::new("kafkanode3");
-        let witnesses = vec![Witness { node, session: None, silent: Vec::new(), needs_quorum }];
-        let council = SharedState {
-            lock: LockSeen::Free,
-            roll: RollTask::Rest,
-            cluster_stop: None,
-            witnesses,
-            upgrade: None,
-            change: None,
-            damaged: Vec::new(),
-            awaited: Vec::new(),
-            unproven: Vec::new(),
-            is_applied: false,
-            is_braked: false,
-            actions_off: Vec::new(),
-            are_switches_unproven: false,
-            watchdog_off: None,
-        };
-        self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(council) });
-    }
-
     fn says(&self, words: &str) -> bool {
         self.done.iter().any(|action| matches!(action, Action::Announce(notice) if notice.to_string().contains(words)))
     }
-}
-
-/// A node whose broker has stopped, while another node of an older release needs a quorum for its own stop.
-fn beside_an_older_node() -> Driver {
-    let mut driver = Driver::new(Roles::BOTH);
-    serve(&mut driver);
-    driver.hears(false);
-    driver.stop();
-    driver.hears(true);
-    driver.stopped(Role::Kafka);
-    assert!(!driver.ends(Role::ZooKeeper), "its quorum is needed");
-    assert!(driver.says("kafkanode3"), "{:?}", driver.done);
-    let view = driver.supervisor.view(driver.now);
-    assert_eq!(view.waiting_for.first().map(|waiting| waiting.reason.code()), Some("other-brokers"));
-    driver
-}
-
-#[test]
-fn zookeeper_stays_until_the_broker_of_an_older_node_has_stopped() {
-    let mut driver = beside_an_older_node();
-    driver.pass(Duration::from_secs(1));
-    driver.hears(false);
-    assert!(driver.ends(Role::ZooKeeper), "{:?}", driver.done);
-}
-
-#[test]
-fn zookeeper_stays_for_an_older_node_no_longer_than_a_grace_or_a_second_request() {
-    let mut driver = beside_an_older_node();
-    let serves = |driver: &mut Driver| {
-        let outcome = QuorumAnswer::Serving(QuorumRole::Follower);
-        driver.tell(Event::QuorumMember { run: driver.zookeeper, outcome });
-    };
-    for _ in 0..298 {
-        driver.pass(Duration::from_secs(1));
-        serves(&mut driver);
-        driver.hears(true);
-    }
-    assert!(!driver.ends(Role::ZooKeeper));
-    driver.pass(Duration::from_secs(2));
-    assert!(driver.ends(Role::ZooKeeper), "[stop] grace is over");
-    let mut driver = beside_an_older_node();
-    driver.stop();
-    assert!(driver.ends(Role::ZooKeeper), "somebody insists");
 }
 
 #[test]
@@ -571,7 +505,7 @@ fn the_session_of_the_registration_counts_and_not_that_of_an_authorizer() {
     }
     driver.answers();
     driver.held();
-    driver.hears(false);
+    driver.reads(RollTask::Rest);
     driver.pass(Duration::from_secs(6));
     assert_eq!(driver.council().1.session, Some(SessionId(0xa)));
     let last = driver.done.iter().rev().find_map(|action| match action {

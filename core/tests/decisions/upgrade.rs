@@ -198,7 +198,7 @@ fn a_release_that_cannot_read_the_data_of_the_cluster_is_refused() {
         let answers = vec![CheckAnswer { node: "n1".to_owned(), runs, ran_kafka_4, ..CheckAnswer::default() }];
         let question = Question { kafka: to.unwrap_or_default().to_owned(), cluster: None };
         let mut known = Known { last, has_zookeeper: !kraft, uses_controllers: kraft, ..Known::default() };
-        known.online = vec![choices::online("n1", choices::OLD)];
+        known.online = vec![choices::online("n1", choices::ACTS)];
         (known.answers, known.features) = ([(question, answers)].into(), Some(Default::default()));
         match plan(&Request { to: to.map(str::to_owned), ..Request::default() }, &known) {
             Ok(_) => String::new(),
@@ -226,7 +226,7 @@ fn the_metadata_version_decides_between_releases_with_kraft() {
             last: is_back.then(|| Upgrade::plan(of("4.4.0"), vec![("n1".to_owned(), of(to))], true, 0)),
             uses_controllers: true,
             answers: [(Question { kafka: to.to_owned(), cluster: None }, answers)].into(),
-            online: vec![choices::online("n1", choices::OLD)],
+            online: vec![choices::online("n1", choices::ACTS)],
             features: Some([("metadata.version".to_owned(), level)].into()),
             settings: Some(Default::default()),
             ..Known::default()

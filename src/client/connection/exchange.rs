@@ -16,7 +16,7 @@ const LONGEST_REPLY: u64 = 16 * 1024 * 1024;
 const LONGEST_PROVEN_REPLY: u64 = 1024;
 /// Each reply begins like this.
 const GREETING: &[u8] = b"kafka-node: ";
-/// Begins an exchange with proofs. kafka-node 0.6.0 closes the connection without a reply.
+/// Begins an exchange with proofs.
 pub(crate) const PROVE: &[u8] = b"kafka-node: prove\n";
 
 /// Sends `message`, and returns the whole reply.

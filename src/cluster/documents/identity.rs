@@ -217,21 +217,9 @@ mod tests {
             machine: text("m1"),
             boot: text("b1"),
             life: text("7"),
-            version: text("0.1.0"),
+            version: text("0.7.0"),
             config: text("00ff"),
         }
-    }
-
-    #[test]
-    fn a_node_of_an_older_release_needs_a_quorum_for_its_stop() {
-        let needs = |status: &str, ordered| {
-            let line = format!(
-                r#"{{"v":1,"machine":"m","boot":"b","life":"7","version":"0.1.0","config":"c","well":false,"words":"{status}","powers_off":false}}"#
-            );
-            witness(NodeName::new("kafkanode3"), line.as_bytes(), ordered).needs_quorum
-        };
-        assert!(needs("stopping", false) && needs("", true), "it stops, or the whole cluster does");
-        assert!(!needs("kafka serving", false));
     }
 
     #[test]
@@ -249,8 +237,7 @@ mod tests {
             },
             None,
         );
-        let witness = witness(NodeName::new("kafkanode1"), line.as_bytes(), true);
-        assert!(!witness.needs_quorum);
+        let witness = witness(NodeName::new("kafkanode1"), line.as_bytes());
         assert_eq!((witness.session, witness.silent), (Some(SessionId(-7)), vec![NodeName::new("kafkanode3")]));
         assert!(!line.contains('\n'), "{line}");
         let present = parse(NodeName::new("kafkanode1"), line.as_bytes(), Duration::from_secs(3)).expect("a presence");
@@ -258,7 +245,7 @@ mod tests {
         let seen = present.seen;
         assert_eq!((seen.healthy, seen.status.as_str()), (false, "waits for \"kafkanode2\"?and more"));
         assert!(seen.powers_off);
-        assert_eq!((seen.version.as_str(), seen.config.as_str()), ("0.1.0", "00ff"));
+        assert_eq!((seen.version.as_str(), seen.config.as_str()), ("0.7.0", "00ff"));
     }
 
     #[test]

@@ -45,7 +45,7 @@ use crate::plan::Plan;
 use crate::security::file::read_file;
 use crate::security::jaas::{JaasFile, Login};
 use crate::security::node_proof::{NodePasswords, Seal};
-use crate::start_guard::members::{Claim, EmptyStart, start_among, substitute};
+use crate::start_guard::members::{Claim, EmptyStart, start_among};
 use crate::start_guard::stand_in::{Message, StandIn};
 use crate::start_guard::survey::{Inquire, Inquiry};
 use crate::start_guard::witnesses::contradicting;
@@ -145,10 +145,7 @@ impl EmptyMember {
         if !has_consent {
             survey.hear_brokers(plan, role, inquire);
         }
-        let Survey { mut start, finding, members, substitute, .. } = survey;
-        if let Some(node) = substitute.and_then(|index| voters(config, role).nth(index)) {
-            give_turn(config, role, node, inquire);
-        }
+        let Survey { mut start, finding, members, .. } = survey;
         let is_silent_jvm =
             |(node, member): (&Node, &Member)| node.is_combined() && member.claim.proven() == Voter::Silent;
         if start == EmptyStart::Form && voters(config, role).zip(&members).any(is_silent_jvm) {
@@ -350,7 +347,7 @@ fn port(config: &Config, role: Role) -> u16 {
 
 struct Survey {
     start: EmptyStart,
-    /// What it would do if no proof were missing. A substitute or an operator's consent leads to the same quorum.
+    /// What it would do if no proof were missing. An operator's consent leads to the same quorum.
     if_believed: EmptyStart,
     /// The reason, if `start` is to wait.
     finding: Finding,
@@ -358,14 +355,12 @@ struct Survey {
     members: Vec<Member>,
     /// Why the member waits although the others may have a quorum.
     unseen: Option<String>,
-    /// The index of the member that must start in the place of this one.
-    substitute: Option<usize>,
 }
 
 impl Survey {
     fn waiting(finding: Finding, members: Vec<Member>) -> Survey {
         let start = EmptyStart::Wait;
-        Survey { start, if_believed: start, finding, members, unseen: None, substitute: None }
+        Survey { start, if_believed: start, finding, members, unseen: None }
     }
 
     /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
@@ -387,7 +382,7 @@ impl Survey {
         let new = with_state(Voter::New).map(|node| node.broker).collect();
         let nodes = contradicting(plan, &with_data, new, inquire);
         if !nodes.is_empty() {
-            (self.start, self.substitute) = (EmptyStart::Wait, None);
+            self.start = EmptyStart::Wait;
             self.finding = brokers_have_more(config, role, &nodes, with_data.is_empty());
         }
     }
@@ -442,16 +437,13 @@ fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
             true => unproven_members(config, role, &unproven, if_believed == EmptyStart::Form),
             false => empty_member(config, role, &names, &states),
         };
-        // A combined node would take the message for a new cluster, and start its broker unchecked.
-        let is_separate = |index: &usize| voters(config, role).nth(*index).is_some_and(|node| !node.is_combined());
-        let substitute = substitute(&claims, index, config.is_dynamic(role)).filter(is_separate);
-        return Survey { start, if_believed, finding, members, unseen: None, substitute };
+        return Survey { start, if_believed, finding, members, unseen: None };
     };
     // A dynamic quorum does not count the vote of a new directory (`KafkaRaftClient.isValidVoterKey`).
     let joins = config.is_dynamic(role) && leave != Leave::None && may_have_quorum(&states);
     let finding = unseen_quorum(config, role, &states, &error);
     let start = if joins { EmptyStart::Join } else { start };
-    Survey { start, if_believed: start, finding, members, unseen: Some(error), substitute: None }
+    Survey { start, if_believed: start, finding, members, unseen: Some(error) }
 }
 
 /// Whether a ZooKeeper server runs that neither serves nor takes part in an election. The only member of an ensemble
@@ -538,15 +530,6 @@ fn announce_new_cluster(config: &Config, role: Role, members: &[Member], passwor
         }
     }));
     block_on(Deadline::after(LIMIT * 3), async move || drop(in_parallel(messages.into_iter()).await));
-}
-
-/// Lets the member on `node` join the others, if that node has kafka-node 0.6.0. It knows only one message to start.
-fn give_turn(config: &Config, role: Role, node: &Node, inquire: Inquire) {
-    if role == Role::Controller {
-        let _ = inquire(config, Inquiry::Resignation { controller: node.controller });
-    }
-    let address = address(config, role, node);
-    block_on(Deadline::after(LIMIT * 2), async move || drop(exchange(address, FORM, LIMIT).await));
 }
 
 /// Each other voter, and why they may have a quorum that kafka-node cannot see.

@@ -3,7 +3,7 @@
 //!
 //! Each supervisor watches an empty ephemeral znode, `/kafka-node/alive/NAME`. A challenger writes into it, and the
 //! supervisor empties it again. The number of a challenge is the transaction that wrote it, so all challengers share
-//! an open one. A supervisor that cannot answer, such as one of version 0.2.0, has no such znode.
+//! an open one. A supervisor that cannot answer has no such znode.
 //!
 //! Absent on purpose: how long an answer may take. The supervisor decides that.
 //!

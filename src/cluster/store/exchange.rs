@@ -167,7 +167,6 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
     };
     let (damaged, unproven) = (sentences(false), sentences(true));
     let cluster_stop = cluster_stop.unwrap_or_default();
-    let all_nodes_stop = cluster_stop.is_some() && !is_stop_ignored;
 
     // The next task of long work depends on its rolling restart.
     let upgrade = upgrade.and_then(|doc| Ok((Trust::Proven.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
@@ -185,7 +184,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         is_braked: documents.is_braked,
         roll: roll.map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
-        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line, all_nodes_stop)).collect(),
+        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line)).collect(),
         damaged,
         unproven,
         watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),

@@ -23,7 +23,6 @@ use super::{Document, Store, StoreError};
 #[derive(Default, Serialize, Deserialize)]
 struct SwitchDoc {
     off: Option<WatchdogOff>,
-    /// kafka-node 0.6.0 ignores them, and its `watchdog` command drops them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     actions: Vec<ActionOff>,
 }

@@ -94,7 +94,7 @@ pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Repl
     );
     let mut disks = Vec::from_iter(reported);
 
-    // Brokers and kafka-node 0.5.0 report directories, and not which of them share a file system.
+    // Brokers report directories, and not which of them share a file system.
     let of_broker = replicas.iter().flat_map(|it| &it.log_dirs).filter_map(|it| Some((&it.path, it.space?)));
     let rounded =
         log_dirs.iter().map(|it| (&it.path, (it.bytes, it.bytes / 100 * u64::from(it.free_percent.min(100)))));

@@ -14,17 +14,15 @@ use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Objection;
-use crate::model::ObjectionCode::{
-    ClusterUnavailable, Interrupted, NodeLeaves, NodeNotStopped, NodeSilent, NodeTooOld,
-};
+use crate::model::ObjectionCode::{ClusterUnavailable, Interrupted, NodeLeaves, NodeNotStopped, NodeSilent};
 use crate::report::ask;
-use crate::upgrade::kraft::{proofs, secured};
+use crate::upgrade::kraft::proofs;
 use crate::upgrade::settings::apply;
 use crate::upgrade::stages::document::{NodeProgress, Upgrade, UpgradeDoc};
 use crate::upgrade::stages::order::stopping_node;
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
-use crate::workflow::setup::{SetupPlan, failures, with_old_node};
+use crate::workflow::setup::{SetupPlan, failures};
 use crate::workflow::{CommandError, Documents, LongWork, exclusion, orders, question};
 
 use super::features::of_cluster;
@@ -129,18 +127,17 @@ impl<O: Operator> Command<'_, O> {
         let attempt = async || {
             let online = self.store.online().await.map_err(drop)?;
             match online.iter().find(|it| it.node.as_str() == node).map(|it| &it.facts) {
-                Some(facts) if facts.former_settings.is_empty() => Ok(true),
-                Some(facts) if !facts.can_wait => Ok(false),
+                Some(facts) if facts.former_settings.is_empty() => Ok(()),
                 Some(_) => {
                     has_gone_back = true;
                     Err(())
                 }
                 // A presence is missing for a moment in a reload.
                 None if has_gone_back => Err(()),
-                None => Ok(true),
+                None => Ok(()),
             }
         };
-        if poll(Deadline::after(SETTLE_LIMIT), PAUSE, attempt).await != Ok(true) {
+        if poll(Deadline::after(SETTLE_LIMIT), PAUSE, attempt).await.is_err() {
             self.operator.tell(&format!(
                 "warning: {node} has gone back to {runs}, but may try the new release again at its next restart; to prevent that: kafka-node upgrade --back"
             ));
@@ -228,12 +225,9 @@ impl<O: Operator> Command<'_, O> {
     async fn find_out(&self, need: Need, request: &Request, known: &mut Known) -> Result<(), CommandError> {
         match need {
             Need::Answers(question) => {
-                let mut answers = self.ask_nodes(&question).await?;
+                let answers = self.ask_nodes(&question).await?;
                 // A plan that depends on a missing presence asks for it.
                 known.online = self.store.online().await.unwrap_or_default();
-                if let Some(setup) = with_old_node(&known.online) {
-                    answers.iter_mut().for_each(|answer| answer.setup.clone_from(&setup));
-                }
                 known.answers.insert(question, answers);
             }
             Need::Setup(plan, questions) => {
@@ -268,16 +262,6 @@ impl<O: Operator> Command<'_, O> {
             return Err(refuse(reason).into());
         }
         let bridge = bridge_version(config).unwrap_or_else(|| ZOOKEEPER_RELEASE.to_owned());
-        if secured::is_before_controllers(config) && secured::is_secured(config) {
-            let online = self.store.presences(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
-            if let Some(old) = online.iter().flatten().find(|it| it.seen.is_older_than(&[0, 4])) {
-                let (node, version) = (&old.node, &old.seen.version);
-                let reason = format!(
-                    "{node} runs kafka-node {version}, which cannot migrate a secured cluster: first update its package"
-                );
-                return Err(NodeTooOld.because(format!("cannot upgrade to Kafka {to}: {reason}")).into());
-            }
-        }
         let cluster = match config.with_controllers().and_then(Config::cluster_id) {
             Some(cluster) => cluster.to_owned(),
             None => proofs::cluster_id(config, REQUEST_TIMEOUT).await.map_err(CommandError::Unavailable)?,
@@ -331,7 +315,7 @@ impl<O: Operator> Command<'_, O> {
         };
         self.operator.tell(&format!("every node checks whether it can run Kafka {kafka}"));
         let mut told = Vec::new();
-        let judge = async |doc: &UpgradeDoc, answers: &[CheckAnswer]| {
+        let judge = async |_: &UpgradeDoc, answers: &[CheckAnswer]| {
             for answer in answers {
                 if !told.contains(&answer.node) {
                     self.operator.tell(&answer.text(kafka));
@@ -341,17 +325,14 @@ impl<O: Operator> Command<'_, O> {
             let nodes = self.config.nodes.iter().map(|node| node.name.as_str());
             let silent: Vec<&str> = nodes.filter(|node| answers.iter().all(|answer| answer.node != *node)).collect();
             if silent.is_empty() {
-                return Ok(Ok(answers.to_vec()));
+                return Ok(answers.to_vec());
             }
             let help = "run on each of these nodes: kafka-node why, and journalctl -u kafka-node";
-            let late = || {
-                NodeSilent.because(format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", "))).into()
-            };
-            self.cannot_answer(doc, &silent).await.map(Err).ok_or_else(late)
+            Err(NodeSilent
+                .because(format!("kafka-node did not answer on {}\n  help: {help}", silent.join(", ")))
+                .into())
         };
-        self.unless_interrupted(question::ask(self.store, CHECK_LIMIT, pose, judge))
-            .await?
-            .map_err(|text| NodeTooOld.because(text).into())
+        self.unless_interrupted(question::ask(self.store, CHECK_LIMIT, pose, judge)).await
     }
 
     /// Waits until the nodes of `plan` have set themselves up for this version of Kafka.
@@ -390,21 +371,6 @@ impl<O: Operator> Command<'_, O> {
             obstacles if obstacles.is_empty() => Ok(()),
             obstacles => Err(Refusal::Obstacles { to: kafka.to_owned(), obstacles }.into()),
         }
-    }
-
-    /// Why waiting for these nodes is pointless: their kafka-node is too old to read `doc`, or to know the question.
-    async fn cannot_answer(&self, doc: &UpgradeDoc, silent: &[&str]) -> Option<String> {
-        let mut online = self.store.online().await.ok()?;
-        online.retain(|it| silent.contains(&it.node.as_str()));
-        let unreadable = Vec::from_iter(doc.upgrade.iter().flat_map(|upgrade| upgrade.unreadable_on(&online)));
-        if !unreadable.is_empty() {
-            return Some(unreadable.join("\n  "));
-        }
-        let old = online.iter().find(|it| it.seen.is_older_than(&[0, 2]))?;
-        Some(format!(
-            "{} runs kafka-node {}, which cannot upgrade Kafka: first update the kafka-node package on that node",
-            old.node, old.seen.version
-        ))
     }
 
     async fn unless_interrupted<T>(

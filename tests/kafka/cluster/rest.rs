@@ -101,14 +101,14 @@ pub fn rest(bed: &Bed) {
         })
         .await;
 
-        // What a supervisor of 0.3.0 writes, and where it reads.
-        let old = br#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.3.0","well":false,"words":"stopping"}"#;
+        // What a supervisor without rights on the topic of the presences writes, and where it reads.
+        let old = br#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.7.1","well":false,"words":"stopping"}"#;
         let mut client = leader(FALLBACK).await.expect("a leader");
         let record = [(b"kafkanode3".to_vec(), old.to_vec())];
         let mut from = None;
-        until("the node of 0.3.0", async || {
+        until("that node", async || {
             from.get_or_insert(client.produce(FALLBACK.0, FALLBACK.1, &record, LIMIT).await.expect("written"));
-            online().await.iter().find(|node| node.seen.version == "0.3.0").map(drop)
+            online().await.iter().find(|node| node.seen.version == "0.7.1").map(drop)
         })
         .await;
         until("copies for it", async || {

@@ -1,7 +1,6 @@
 //! The switch that turns the watchdog off in the whole cluster.
 
 use kafka_node::apply::document::ApplyDoc;
-use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::model::{NodeName, OffScope, Presence, Switches, TOKEN_WITHHELD, TokenOutcome, WatchdogOff};
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
@@ -28,23 +27,16 @@ async fn every_node_reads_the_switch_and_none_gets_the_token() {
     let room = Room::new("watchdog-off").await;
     let (other, machine) = (room.store(), Machine::new(&room));
     assert_eq!(seen(&other, &identity(2)).await.watchdog_off, None);
-    let older = "kafkanode2 runs kafka-node 0.1.0, which ignores the switch";
-    machine.check("watchdog off --cluster --for 2h --because peak", 0, &["off in the whole cluster since", older]);
+    machine.check("watchdog off --cluster --for 2h --because peak", 0, &["off in the whole cluster since"]);
     let off = *seen(&other, &identity(2)).await.watchdog_off.expect("a switch");
     assert_eq!((off.by.as_str(), off.because.as_str(), off.scope), ("ada on kafkanode1", "peak", OffScope::Cluster));
     assert_eq!(token(&room).await, withheld());
-    machine.check(
-        "status --cluster",
-        1,
-        &["watchdog: off in the whole cluster since", "by ada on kafkanode1: peak", older],
-    );
+    machine.check("status --cluster", 1, &["watchdog: off in the whole cluster since", "by ada on kafkanode1: peak"]);
     machine.check("watchdog on", 1, &["to switch it on: kafka-node watchdog on --cluster", "another switch"]);
 
     let own =
         Presence { watchdog_off: Some(WatchdogOff { scope: OffScope::Node, ..off.clone() }), ..Presence::default() };
-    other
-        .exchange::<UpgradeDoc, ApplyDoc>(&NodeIdentity { version: "0.3.0".to_owned(), ..identity(2) }, &own, LIMIT)
-        .await;
+    other.exchange::<UpgradeDoc, ApplyDoc>(&identity(2), &own, LIMIT).await;
     machine.check("watchdog on --cluster", 0, &["watchdog: on", "still off on kafkanode2"]);
     machine.check("status --cluster", 1, &["watchdog: off on kafkanode2 since"]);
     assert_eq!(token(&room).await, TokenOutcome::Held);

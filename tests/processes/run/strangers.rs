@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -230,27 +229,6 @@ fn members_with_different_passwords_start_when_the_bundle_is_corrected() {
         node.terminate();
         node.end();
     }
-}
-
-#[test]
-fn a_member_gives_its_turn_to_one_of_an_earlier_version() {
-    let (mut survivor, mut node) = (with_data(secured(49, 49)), secured(50, 49));
-    let (order, orders) = mpsc::channel();
-    // As kafka-node 0.6.0 does.
-    serve(51, PEER_PORT, move |mut stream| {
-        let mut message = [0; 64];
-        let length = stream.read(&mut message)?;
-        if message.starts_with(b"kafka-node: form\n") {
-            let _ = order.send(());
-        }
-        stream.write_all(if length == 0 { NEW } else { b"" })
-    });
-    survivor.run();
-    survivor.status_with("started", runs);
-    serve(49, ELECTION_PORT, |_| Ok(()));
-    node.run();
-    orders.recv_timeout(PATIENCE).expect("the order to start");
-    assert_waits(&node, "really no data on n51:");
 }
 
 #[test]

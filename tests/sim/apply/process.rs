@@ -276,14 +276,11 @@ impl Documents for Link {
 
     async fn online(&self) -> Result<Vec<OnlineNode>, DocumentError> {
         let line =
-            br#"{"v": 1, "machine": "m", "boot": "b", "version": "0.4.0", "well": true, "words": "", "config": ""}"#;
+            br#"{"v": 1, "machine": "m", "boot": "b", "version": "0.7.0", "well": true, "words": "", "config": ""}"#;
         let presence = presence::parse(Default::default(), line, Duration::ZERO).expect("a presence");
         let online = |world: &mut World| {
             let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);
-            let mut online: Vec<_> = up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect();
-            online.iter_mut().for_each(|it| it.facts.can_wait = world.release != "0.6.0");
-            online.last_mut().into_iter().for_each(|last| last.seen.version = world.release.to_owned());
-            Ok(online)
+            Ok(up.map(|node| OnlineNode { node: name(node), ..presence.clone() }).collect())
         };
         self.request(online).await.map_err(DocumentError::Failed)
     }

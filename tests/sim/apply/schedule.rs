@@ -67,13 +67,6 @@ impl Schedule {
         Ok(world.counts.clone())
     }
 
-    /// The refusal of a job while one node runs this `release`.
-    pub fn ask_for_a_job(mut self, release: &'static str) -> Result<String, Broken> {
-        self.world.borrow_mut().calm_down();
-        self.world.borrow_mut().release = release;
-        Ok(self.finish(Kind::Command, Some(Job::Balance))?.expect_err("a refusal"))
-    }
-
     /// The results of `apply --yes` during a paused job: before and after a node has come to differ from the same files,
     /// as with a new secret.
     pub fn apply_during_a_job(mut self) -> Result<[Result<bool, String>; 2], Broken> {
@@ -90,12 +83,6 @@ impl Schedule {
         let same = self.finish(Kind::Automation, None)?;
         self.world.borrow_mut().machines[1].loaded.value = Value::Good(9);
         Ok([same, self.finish(Kind::Automation, None)?])
-    }
-
-    /// The result of one `apply`, without any fault.
-    pub fn apply_once(mut self) -> Result<Result<bool, String>, Broken> {
-        self.world.borrow_mut().calm_down();
-        self.finish(Kind::Command, None)
     }
 
     /// A change with a planned pause stops at its first node, and the operator corrects the files. Returns the stage

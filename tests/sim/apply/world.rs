@@ -84,8 +84,6 @@ pub struct World {
     pub rng: Rng,
     pub now: u64,
     pub last_fault: u64,
-    /// The release of kafka-node on the last node.
-    pub release: &'static str,
     /// Each `apply` has `--pause-after-first`.
     pub pauses: bool,
     /// The changes whose first node is done, and whether an operator has resumed them since.
@@ -176,7 +174,6 @@ impl World {
             rng,
             now: 0,
             last_fault: FAULTS,
-            release: "0.4.0",
             pauses: false,
             looked_at: BTreeMap::new(),
             voters: cluster.voters.clone(),

@@ -331,7 +331,7 @@ impl World {
         presence.silent.iter().for_each(|other| self.only_a_dead_machine_is_accused(node, index(other)));
         let witness = |(other, it): (usize, &Node)| {
             let Presence { session, silent, .. } = it.presence.clone().filter(|_| other != node)?;
-            Some(Witness { node: name(other), session, silent, needs_quorum: false })
+            Some(Witness { node: name(other), session, silent })
         };
         let readable =
             if presence.silent.is_empty() && self.controllers.is_none() { &[] } else { self.nodes.as_slice() };

@@ -29,9 +29,8 @@
       changed_when: false
       register: kafka_node_accepted
       vars:
-        # kafka-node 0.4.0 prints no codes.
         refusals: "{{ (kafka_node_accepted.stdout | default('{}', true) | from_json).refusals | default([]) }}"
-      until: kafka_node_accepted.rc in [0, 2, 78] or refusals | rejectattr('code', 'in', kafka_node_codes_of_waiting) | list | length > 0
+      until: kafka_node_accepted.rc in [0, 78] or refusals | rejectattr('code', 'in', kafka_node_codes_of_waiting) | list | length > 0
       retries: 12
       delay: 5
       ignore_errors: true
@@ -78,13 +77,12 @@
       changed_when: kafka_node_applied.rc == 0 and (kafka_node_applied.stdout | from_json).changed
       when: not ansible_check_mode and applies | bool
 
-    # With --check, the hosts still have their old file and package. 2 is the exit code for an unknown command.
+    # With --check, the hosts still have their old file and package.
     - name: Ask kafka-node what it would apply
       ansible.builtin.command: kafka-node apply --dry-run --json
       check_mode: false
       register: kafka_node_pending
       changed_when: kafka_node_pending.rc == 0 and (kafka_node_pending.stdout | from_json).steps | length > 0
-      failed_when: kafka_node_pending.rc not in [0, 2]
       when:
         - ansible_check_mode and applies | bool
         - kafka_node_staying is subset(running)

@@ -75,11 +75,10 @@
   # A new node of a cluster that has migrated learns the id at its start. Until then only the other hosts can check.
   when: kafka_node_missing_id | length == 0
 
-# 2: kafka-node 0.3.0 has no preview.
 # 69: no broker runs, and the change may be the repair.
 - name: Stop before a change that cannot be undone
   ansible.builtin.assert:
-    that: kafka_node_preview.rc in [0, 2, 69]
+    that: kafka_node_preview.rc in [0, 69]
     fail_msg: >-
       No host got the new configuration.
       {{ kafka_node_preview.stdout ~ kafka_node_preview.stderr }}.

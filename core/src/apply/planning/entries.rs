@@ -53,14 +53,12 @@ pub(super) fn doubtful_id(node: &Node, unknown: &str) -> Objection {
     ))
 }
 
-/// What a node does not report about its ids may follow from the cluster, or from the reasons for its restart.
+/// What a node does not report about its ids may follow from the cluster.
 fn wrong_id(config: &Config, known: &Known, node: &Node) -> Option<Objection> {
     let report = known.reports.iter().find(|report| report.node == node.name.as_str())?;
     let advertises = |node: &Node, address: &str| node.listeners.iter().any(|it| it.advertised.to_string() == address);
     let is_own = |address: &str| config.nodes.iter().all(|it| advertises(it, address) == (it.name == node.name));
     let registered = known.seen.brokers.iter().find(|(_, address)| is_own(address)).map(|(id, _)| (Role::Kafka, id.0));
-    let changed = report.replaced_values_of_old_node().filter(|(_, key, _)| ["broker.id", "node.id"].contains(key));
-    let changed = changed.filter_map(|(role, _, from)| Some((role, from.parse().ok()?)));
-    let ids = changed.chain(registered).chain(report.ids.clone()).collect();
+    let ids = registered.into_iter().chain(report.ids.clone()).collect();
     Some(NodeReport::wrong_id(&ids, node)?.on(&node.name))
 }

@@ -53,7 +53,7 @@ impl Planner<'_> {
             return;
         }
         self.check_copies_are_safe();
-        if self.must_await_cancelled_moves(&goal, &holders) {
+        if self.must_await_cancelled_moves(&goal) {
             return self.objections.push(still_cancelling());
         }
         let layout = match layout {
@@ -153,13 +153,10 @@ impl Planner<'_> {
 
     /// While the moves of an aborted change are cancelled, the layout has their old and their new replicas, so a plan
     /// would be wrong. But waiting is pointless if only the new change can end them.
-    fn must_await_cancelled_moves(&self, goal: &Goal, holders: &Holders) -> bool {
+    fn must_await_cancelled_moves(&self, goal: &Goal) -> bool {
         let batch = self.known.doc.change.as_ref().map_or(&[][..], |last| &last.moving.batch);
         let waits_for_leaving_broker = batch.iter().any(|transfer| is_lost(transfer, goal));
-        // kafka-node 0.3.0 takes a broker that its loaded file lacks for down, until a new change reloads it.
-        let waits_for_reload =
-            self.config.nodes_with(Role::Kafka).any(|node| holders.has(node.broker) && self.is_unknown(node));
-        !batch.is_empty() && !waits_for_leaving_broker && !waits_for_reload
+        !batch.is_empty() && !waits_for_leaving_broker
     }
 
     /// Plans the moves, and refuses what they would wait for.

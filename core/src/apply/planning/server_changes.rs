@@ -2,11 +2,10 @@
 //! present one. A server with ZOOKEEPER-3829 that leads with another address or vote than in the stale list commits
 //! nothing (`Leader.getDesignatedLeader`), so any difference in a line `server.N` is a change of the members.
 
-use crate::apply::report::NodeReport;
 use crate::config::{Config, Node, has_vote};
 use crate::membership::servers::check_new_server;
 use crate::model::Objection;
-use crate::model::ObjectionCode::{NodeTooOld, ServerHasData, ServersChangeTooMuch};
+use crate::model::ObjectionCode::{ServerHasData, ServersChangeTooMuch};
 
 use super::Known;
 
@@ -36,15 +35,6 @@ pub(super) fn objections(
              time: make each change of the servers in an edit of its own, and apply that",
             changed.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(" and ")
         )));
-    }
-    let is_silent = |report: &&NodeReport| report.server_lines.is_empty() && !report.servers.is_empty();
-    let shows_change =
-        |report: &NodeReport| report.replaced_values_of_old_node().any(|(_, key, _)| key.starts_with("server."));
-    if let Some(old) = known.reports.iter().find(is_silent)
-        && (!changed.is_empty() || !removes && shows_change(old))
-    {
-        let text = "a ZooKeeper server gets another address or vote: first update kafka-node on all nodes";
-        objections.push(NodeTooOld.because(text));
     }
     let is_new = |node: &&&Node| added.contains(node) || node.votes && changes_vote(node);
     let present: Vec<_> = kept.iter().filter(|node| !is_new(node)).map(|node| node.name.clone()).collect();

@@ -25,8 +25,7 @@ pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Res
     let Some((first, wanted)) = logins().find(|(_, logins)| logins.stored < Only) else { return Ok(()) };
     if let Some(other) = reports.iter().find(|it| it.logins.as_ref().is_none_or(|logins| logins.user != wanted.user)) {
         return Err(BundlesDiffer.because(format!(
-            "the bundles of {first} and {} have different passwords: copy the latest bundle to each node, and install \
-             kafka-node 0.5.0 or later there",
+            "the bundles of {first} and {} have different passwords: copy the latest bundle to each node",
             other.node
         )));
     }

@@ -20,7 +20,7 @@ pub fn objections(own: &[String], has_file: bool, online: &[OnlineNode]) -> Vec<
     }
     let objection = |it: &OnlineNode| {
         let objection = match &it.facts.keys {
-            None if it.facts.sent_at.is_none() => {
+            None if it.facts.sent_at.is_none() && it.seen.too_old().is_none() => {
                 ObjectionCode::NodeSilent.because("it has not told yet whether it has the key: try again")
             }
             None => ObjectionCode::NodeTooOld.because(format!(

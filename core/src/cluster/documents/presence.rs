@@ -4,11 +4,8 @@
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-use crate::model::{
-    NodeFacts, NodeName, Objection, ObjectionCode, Presence, Shortage, Span, Version, WatchdogOff, Witness,
-};
+use crate::model::{NodeFacts, NodeName, Presence, Shortage, Span, Version, WatchdogOff, Witness};
 
 use super::json;
 
@@ -26,7 +23,6 @@ pub struct OnlineNode {
     /// The switch that turns the watchdog off on that node alone.
     #[serde(default)]
     pub watchdog_off: Option<WatchdogOff>,
-    /// Empty before kafka-node 0.3.0.
     #[serde(default)]
     pub facts: NodeFacts,
     /// When `facts` were stored, by the clock of ZooKeeper or of the topic's leader.
@@ -39,6 +35,9 @@ pub struct OnlineNode {
     #[serde(flatten)]
     pub seen: PresenceSeen,
 }
+
+/// The oldest release that may run beside this one. The first change after a release also changes this line.
+const LAST_RELEASE: [u32; 2] = [0, 7];
 
 /// A supervisor publishes its presence in the topic more often than this, including the time for the write.
 pub const OVERDUE: Duration = Duration::from_secs(15);
@@ -53,28 +52,6 @@ impl OnlineNode {
     pub fn dated_shortages(&self) -> Vec<Shortage> {
         self.facts.shortages.iter().map(|it| Shortage { text: it.text.clone() + &self.as_of(), ..it.clone() }).collect()
     }
-}
-
-/// An objection for each of the `nodes` that may be unable to follow a plan with this `option`.
-pub fn cannot_follow<'a>(
-    option: &str,
-    nodes: impl IntoIterator<Item = &'a str>,
-    online: &[OnlineNode],
-) -> Vec<Objection> {
-    let objection = |node: &str| {
-        let objection = match online.iter().find(|it| it.node.as_str() == node) {
-            Some(present) if present.facts.can_wait => return None,
-            Some(present) => ObjectionCode::NodeTooOld.because(format!(
-                "its kafka-node {} cannot honour {option}: update its package first",
-                present.seen.version
-            )),
-            None => ObjectionCode::NodeSilent.because(format!(
-                "it is unknown whether its kafka-node can honour {option}: see kafka-node status --cluster"
-            )),
-        };
-        Some(objection.on(node))
-    };
-    nodes.into_iter().filter_map(objection).collect()
 }
 
 /// Far more than a write takes, and less than the 5 minutes at which Kerberos fails.
@@ -99,21 +76,10 @@ pub fn differing_clocks<'a>(nodes: impl Iterator<Item = &'a OnlineNode>) -> Vec<
     clocks.iter().filter_map(sentence).collect()
 }
 
-/// Reads two facts from the presence of another node: which machines it cannot reach, and whether its broker is
-/// stopping and needs the quorum for that. Only an old kafka-node needs the quorum to stop its broker. A presence that
-/// cannot be parsed reports neither.
-pub fn witness(node: NodeName, data: &[u8], all_nodes_stop: bool) -> Witness {
+/// Reads from the presence of another node which machines it cannot reach. One that cannot be parsed reports none.
+pub fn witness(node: NodeName, data: &[u8]) -> Witness {
     let presence: Presence = json::parse(data, "the presence").unwrap_or_default();
-    // Every release that can stop a broker without a quorum publishes the list of silent machines, even if the list is
-    // empty.
-    let is_old_kafka_node = json::parse(data, "the presence").is_ok_and(|SilentField { silent }| silent.is_none());
-    let needs_quorum = is_old_kafka_node && (all_nodes_stop || presence.status == Presence::STOPPING);
-    Witness { node, session: presence.session, silent: presence.silent, needs_quorum }
-}
-
-#[derive(Deserialize)]
-struct SilentField {
-    silent: Option<IgnoredAny>,
+    Witness { node, session: presence.session, silent: presence.silent }
 }
 
 /// Whether the node with this presence sees the brake for producers, or asks for it.
@@ -135,6 +101,10 @@ pub fn parse(node: NodeName, data: &[u8], lasting: Duration) -> Result<OnlineNod
     };
     let mut online: OnlineNode = json::parse(data, "the presence").map_err(invalid)?;
     (online.node, online.seen.lasting) = (node, lasting);
+    // Its word means something else, so nothing counts on that node.
+    if let Some(reason) = online.seen.too_old() {
+        (online.seen.healthy, online.seen.status) = (false, reason);
+    }
     Ok(online)
 }
 
@@ -156,9 +126,11 @@ pub struct PresenceSeen {
 }
 
 impl PresenceSeen {
-    /// Whether the node's kafka-node is older than this release.
-    pub fn is_older_than(&self, release: &[u32]) -> bool {
-        Version::of(&self.version) < Version::new(release)
+    /// Why this release does not work with that node, if it is more than one release behind.
+    pub fn too_old(&self) -> Option<String> {
+        let version = Version::of(&self.version);
+        (!version.numbers().is_empty() && version < Version::new(&LAST_RELEASE))
+            .then(|| format!("its kafka-node {} is too old, so its state is unknown: update its package", self.version))
     }
 }
 
@@ -168,7 +140,7 @@ mod tests {
 
     const DAYS_30: i64 = 30 * 86_400_000;
 
-    /// Each node's facts were stored at another time. `None` is a node of kafka-node 0.3.0.
+    /// Each node's facts were stored at another time. `None` is a node without facts.
     fn clocks(ahead: &[Option<i64>]) -> Vec<String> {
         let node = |(number, ahead): (i64, &Option<i64>)| {
             let stored_at = DAYS_30 * 600 + number * 100_000;
@@ -190,6 +162,17 @@ mod tests {
         for same in [&[Some(-20_000), Some(0), Some(0)][..], &[Some(DAYS_30), None], &[]] {
             assert_eq!(clocks(same), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_node_that_is_two_releases_behind_is_named_and_never_healthy() {
+        let seen = |version: &str| {
+            let text =
+                format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"{version}","config":""}}"#);
+            parse(NodeName::new("n2"), text.as_bytes(), Duration::ZERO).expect("valid").seen
+        };
+        assert_eq!(["0.6.9", "0.7.0", "0.10.0"].map(|version| seen(version).healthy), [false, true, true]);
+        assert!(seen("0.6.9").status.starts_with("its kafka-node 0.6.9 is too old"));
     }
 
     #[test]

@@ -8,15 +8,15 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::model::ObjectionCode;
 use crate::model::{Awaited, NodeName, Release, Role, RollTask, RollVerb, Span, StepResult, WorkCommand, since_1970};
-use crate::model::{ObjectionCode, released_texts};
 
 use super::json::{self, ParseError, check_length, check_name};
 
 /// The highest number of nodes in a cluster: ids go up to 255.
 const MAX_STEPS: usize = 255;
 const WHAT: &str = "the rolling restart";
-/// The format version while a pause is planned. kafka-node 0.6.0 would drop that pause with its next write.
+/// The format version while a pause is planned.
 const LATEST_FORMAT: u64 = 2;
 /// In place of a person's name in the state of a roll that has paused as planned.
 const PAUSE_OPTION: &str = "--pause-after-first";
@@ -28,7 +28,7 @@ pub struct RollDoc {
     /// The person who started the roll, and on which machine.
     pub by: String,
     pub because: String,
-    /// Whether it is a stage of `kafka-node apply`. kafka-node 0.4.0 drops this field.
+    /// Whether it is a stage of `kafka-node apply`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_of_apply: Option<bool>,
     /// The fingerprint of the files in which the command has found nothing that cannot be undone, or only what the
@@ -67,7 +67,7 @@ pub enum RollState {
         node: String,
         #[serde(rename = "words")]
         reason: String,
-        /// An [`ObjectionCode`]. kafka-node 0.4.0 drops this field.
+        /// An [`ObjectionCode`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         code: Option<String>,
     },
@@ -84,7 +84,10 @@ impl RollState {
     pub fn is_outdated(&self) -> bool {
         match self {
             RollState::Stopped { code: Some(code), .. } => code == ObjectionCode::PlanOutdated.as_str(),
-            RollState::Stopped { code: None, reason, .. } => released_texts::says_outdated(reason),
+            // kafka-node 0.4.0 has stored no code.
+            RollState::Stopped { code: None, reason, .. } => {
+                reason.starts_with("the plan is outdated, so run kafka-node apply again")
+            }
             RollState::Running | RollState::Paused { .. } | RollState::Aborted { .. } | RollState::Done => false,
         }
     }

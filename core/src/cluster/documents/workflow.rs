@@ -31,7 +31,7 @@ pub struct Workflow<S> {
     pub done: usize,
     /// When the last stage was complete.
     pub at: String,
-    /// When each stage was complete. kafka-node 0.2.0 drops this list when it writes the document.
+    /// When each stage was complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub completed: Vec<String>,
     /// Why the next stage does not advance.

@@ -2,7 +2,7 @@
 //!
 //! Presences have a topic of their own, because brokers sync each record of the topic of the documents, in the thread
 //! that also copies the partitions of clients. That topic has a "fallback" partition for them, which is all that
-//! kafka-node 0.3.0 knows, and all that a node without rights on the other topic can use. Readers merge both.
+//! a node without rights on the other topic can use. Readers merge both.
 //!
 //! # Invariants
 //! - A supervisor copies its presence to the fallback partition while any node may read only that one.
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
     use crate::cluster::documents::presence::parse;
 
-    const WELL: &str = r#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.4.0","well":true,"words":""}"#;
+    const WELL: &str = r#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.7.0","well":true,"words":""}"#;
 
     fn write(log: &mut Presences, key: &str, value: &str, second: i64) {
         log.add(Entry { key: key.to_owned(), value: value.to_owned(), at: second * 1000 });
@@ -158,7 +158,7 @@ mod tests {
         write(&mut fallback, TIME, "", 0);
         assert!(!at(110, &own, &fallback), "copies and readers of both ask for nothing");
         assert!(!at(120, &Presences::default(), &fallback), "b is dead, and the log was read again");
-        // A node goes back to 0.3.0, and a command of that release reads.
+        // A node and a command use only the fallback partition.
         for (key, value, second) in [("b", WELL, 200), (".now", "", 300)] {
             write(&mut fallback, key, value, 0);
             assert_eq!([0, 20, 30].map(|later| at(second + later, &own, &fallback)), [true, true, false], "{key}");

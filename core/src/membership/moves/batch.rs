@@ -11,8 +11,6 @@ use super::{Observed, PartitionId};
 
 /// The batch is stored in a document that all nodes read.
 pub(super) const MOST_MOVES: usize = 400;
-/// kafka-node 0.3.0 starts a whole batch at once, and its own have this size.
-pub(super) const MOST_MOVES_OF_0_3: usize = 50;
 
 /// A move of the batch, with what is needed to cancel it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,8 +33,6 @@ pub struct Moving {
 /// What one round tells the next one of the same process. Another process does without it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// A node that can take the work over may run kafka-node 0.3.0.
-    pub(crate) has_old_worker: bool,
     /// The moves are those of a change that was replaced, so no operator has ordered their abort.
     pub is_inherited: bool,
     /// The last round has waited for a replica that is behind. That is the only wait during which replicas are copied.

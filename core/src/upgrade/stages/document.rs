@@ -12,7 +12,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
-use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
 use crate::cluster::documents::workflow::{Order, Workflow};
@@ -37,7 +36,7 @@ const MAX_STAGES: usize = 16;
 /// How often the dual write is checked while the upgrade waits for an operator.
 const WATCH_SECONDS: u64 = 60;
 const WHAT: &str = "the upgrade";
-/// The format version of an unfinished upgrade with a choice that kafka-node 0.6.0 would drop with its next write.
+/// The format version of an unfinished upgrade with a pause, a skipped feature or a withheld finish.
 const FORMAT_WITH_CHOICE: u64 = 2;
 /// The format version while the upgrade has [`Upgrade::restarts`]. A node that dropped them would store a default that
 /// makes those brokers delete records. Without [`Upgrade::later_restarts`], the last stage would never end.
@@ -81,7 +80,7 @@ pub struct Upgrade {
     /// The nodes on which the action `finish-upgrade` only reports.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reporting: BTreeSet<String>,
-    /// What [`Stage::Features`] changes. kafka-node 0.6.0 drops this list.
+    /// What [`Stage::Features`] changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<FeatureChange>,
     /// The features that an operator has left out of that list.
@@ -123,10 +122,10 @@ pub struct NodeProgress {
     pub runs: Release,
     /// The node has made the class data archives for its next release.
     pub prepared: bool,
-    /// `None` if the operator has to run `setup` there after the upgrade. kafka-node 0.3.0 drops this field.
+    /// `None` if the operator has to run `setup` there after the upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Link>,
-    /// After an abort, the node has made sure that it keeps the release that it runs. kafka-node 0.6.0 drops this field.
+    /// After an abort, the node has made sure that it keeps the release that it runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_settled: bool,
 }
@@ -158,7 +157,7 @@ impl Procedure for UpgradeDoc {
             Some(upgrade) if upgrade.has_extra_restarts() && !upgrade.is_over(None) => {
                 json::render_as(LATEST_FORMAT, self)
             }
-            Some(upgrade) if upgrade.latest_choice().is_some() && !upgrade.is_over(None) => {
+            Some(upgrade) if upgrade.has_choice() && !upgrade.is_over(None) => {
                 json::render_as(FORMAT_WITH_CHOICE, self)
             }
             Some(_) | None => json::render(self),
@@ -383,31 +382,12 @@ impl Upgrade {
         self.restarts = if repeats { std::mem::take(&mut self.later_restarts) } else { BTreeSet::new() };
     }
 
-    /// The name of a choice in this upgrade that kafka-node 0.6.0 does not know, if there is one.
-    pub fn latest_choice(&self) -> Option<&'static str> {
-        let choices = [
-            (self.pause_after_first.is_some(), "--pause-after-first"),
-            (self.finish == Finish::Operator, "the wait for upgrade resume"),
-            (!self.skipped_features.is_empty(), "--skip-feature"),
-            (
-                self.finish == Finish::Withheld || !self.reporting.is_empty(),
-                "that finish-upgrade only reports on another node",
-            ),
-        ];
-        choices.into_iter().find_map(|(is_chosen, name)| is_chosen.then_some(name))
-    }
-
-    /// One line for each node that is `online` and cannot read this upgrade. A node that begins to report writes the
-    /// later format whatever the others run: otherwise their timers would finish the upgrade.
-    pub fn unreadable_on(&self, online: &[OnlineNode]) -> Vec<String> {
-        let Some(choice) = self.latest_choice().filter(|_| !self.is_over(None)) else { return Vec::new() };
-        let line = |OnlineNode { node, seen, .. }: &OnlineNode| {
-            format!(
-                "{node} cannot read this upgrade, because its kafka-node {} cannot honour {choice}: update its package; or, on an updated node, run kafka-node upgrade abort, and then upgrade --back",
-                seen.version
-            )
-        };
-        online.iter().filter(|it| !it.facts.can_wait).map(line).collect()
+    /// Whether it needs [`FORMAT_WITH_CHOICE`].
+    fn has_choice(&self) -> bool {
+        self.pause_after_first.is_some()
+            || matches!(self.finish, Finish::Operator | Finish::Withheld)
+            || !self.skipped_features.is_empty()
+            || !self.reporting.is_empty()
     }
 
     /// What will happen, as text for the question to the operator.

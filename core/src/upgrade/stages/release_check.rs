@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Objection, ObjectionCode, Release, released_texts};
+use crate::model::{Objection, ObjectionCode, Release};
 use crate::workflow::setup::NodeSetup;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub struct CheckAnswer {
     pub ran_kafka_4: bool,
     /// Why the node cannot run the release, as lines for an operator; empty if it can.
     pub problems: Vec<String>,
-    /// The code of each problem. kafka-node 0.4.0 drops them.
+    /// The code of each problem.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub codes: Vec<String>,
     /// What the operator should know.
@@ -87,9 +87,6 @@ impl CheckAnswer {
 /// Whether `kafka-node setup` can remove the problem, so that an operator wonders why the node has not done that.
 fn setup_helps(problem: &Objection) -> bool {
     const FINDINGS: [&str; 4] = ["kafka-home", "directory-missing", "directory-denied", "directory-foreign"];
-    if problem.is(ObjectionCode::NodeRefuses) {
-        return released_texts::says_setup_helps(&problem.text);
-    }
     problem.is(ObjectionCode::ControllerPortClosed) || FINDINGS.contains(&problem.code.as_str())
 }
 

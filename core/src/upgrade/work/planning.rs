@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::documents::presence::{OnlineNode, cannot_follow};
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::plan_pause;
 use crate::model::ObjectionCode::{FeaturesTooNew, MetadataTooOld, MigrationUnsupported, StoredSetting};
@@ -219,10 +219,6 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     planned.upgrade.examined.clone_from(&request.examined);
     add_waits(&request, known, &mut planned);
     let upgrade = &planned.upgrade;
-    if let Some(choice) = upgrade.latest_choice() {
-        let nodes = upgrade.nodes.iter().map(|it| it.node.as_str());
-        refuse(&upgrade.to.kafka, cannot_follow(choice, nodes, &known.online))?;
-    }
     let nodes = upgrade.nodes.iter().map(|it| it.node.clone());
     let unknown = Vec::from_iter(nodes.filter(|node| known.online.iter().all(|it| it.node.as_str() != node)));
     if upgrade.finishes_automatically() && !unknown.is_empty() {

@@ -542,8 +542,6 @@ fn no_moves_are_planned_until_those_of_an_aborted_change_are_cancelled() {
     (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
     let inherit = |known: &mut Known| known.doc.change = Some(aborted.clone());
     leaving_broker().with(inherit).is_refused("the moves of the aborted change are still being cancelled");
-    let overlooks = leaving_broker().with(inherit).on("n1", |report| report.new_nodes = vec!["n2".to_owned()]);
-    assert_eq!(overlooks.stages()[0], "fill 2, drain 4", "n1 would wait for broker 2 forever");
     assert_eq!(three_nodes().edited().with(inherit).stages(), ["reload n1 n2 n3"]);
     let (of, from, to) = (("orders".to_owned(), 3), "/b".to_owned(), "/a".to_owned());
     aborted.moving.batch = vec![Transfer::Directory { of, broker: BrokerId(4), from, to }];

@@ -74,7 +74,7 @@ fn a_power_off_waits_only_briefly_for_the_safety_check() {
 }
 
 #[test]
-fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
+fn a_power_off_waits_only_briefly_for_a_start() {
     let mut driver = Driver::new(Roles::BOTH);
     start(&mut driver);
     driver.stop();
@@ -82,14 +82,11 @@ fn a_power_off_waits_only_briefly_for_a_start_or_an_older_node() {
     assert!(!driver.ends(Role::Kafka));
     driver.works(2, &POWER_OFF);
     assert!(driver.ends(Role::Kafka));
-    let mut driver = beside_an_older_node();
-    driver.works(21, &POWER_OFF);
-    assert!(driver.ends(Role::ZooKeeper));
 }
 
 impl Driver {
     /// The node reads that it holds the lock, and has this task.
-    fn reads(&mut self, roll: RollTask) {
+    pub(super) fn reads(&mut self, roll: RollTask) {
         self.reads_with(roll, None);
     }
 

@@ -21,14 +21,13 @@ use kafka_node_core::upgrade::work::planning::{Known, Need, Question, Request, U
 use kafka_node_core::upgrade::work::tasks::Work;
 
 const NODES: [&str; 2] = ["n1", "n2"];
-const CAN_WAIT: &str = r#"{"can_wait":true}"#;
-const REPORTS: &str = r#"{"can_wait":true,"withholds_finish":true}"#;
-/// The facts of kafka-node 0.6.0.
-pub const OLD: &str = "{}";
+/// The facts of a node on which `finish-upgrade` acts, and of one on which it only reports.
+pub const ACTS: &str = "{}";
+const REPORTS: &str = r#"{"withholds_finish":true}"#;
 
 pub fn online(node: &str, facts: &str) -> OnlineNode {
     let line = format!(
-        r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.6.0","config":"","facts":{facts}}}"#
+        r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.7.0","config":"","facts":{facts}}}"#
     );
     presence::parse(NodeName::new(node), line.as_bytes(), Duration::ZERO).expect("a presence")
 }
@@ -40,7 +39,7 @@ fn cluster(facts: &str) -> Known {
     Known {
         uses_controllers: true,
         answers: [(Question { kafka: "4.4.0".to_owned(), cluster: None }, answers.into())].into(),
-        online: vec![online("n1", CAN_WAIT), online("n2", facts)],
+        online: vec![online("n1", ACTS), online("n2", facts)],
         features: Some([("metadata.version".to_owned(), 21)].into()),
         settings: Some(Default::default()),
         ..Known::default()
@@ -69,7 +68,7 @@ fn doc(upgrade: &Upgrade) -> UpgradeDoc {
     UpgradeDoc::parse(text.as_bytes()).expect("a document")
 }
 
-fn is_readable_by_old_nodes(upgrade: &Upgrade) -> bool {
+fn has_first_format(upgrade: &Upgrade) -> bool {
     json::parse::<UpgradeDoc>(doc(upgrade).render().as_bytes(), "").is_ok()
 }
 
@@ -101,7 +100,7 @@ fn raises(upgrade: &Upgrade) -> bool {
 #[test]
 fn an_upgrade_waits_after_its_first_node_and_before_its_last_step() {
     let request = Request { pause_after_first: true, pause_before_finish: true, ..usual() };
-    let upgrade = started(&request, &cluster(CAN_WAIT)).expect("a plan");
+    let upgrade = started(&request, &cluster(ACTS)).expect("a plan");
     assert!(upgrade.plan_text().contains(" 2. after the command kafka-node upgrade resume: raise"));
     let paused = after_step(&first_roll(&upgrade), "n1", &StepResult::Done);
     assert_eq!(upgrade.awaited(Some(&paused)), Some(Awaited::AfterFirstNode(WorkCommand::Upgrade)));
@@ -118,27 +117,12 @@ fn an_upgrade_waits_after_its_first_node_and_before_its_last_step() {
     assert!(tasks(&waits).is_empty() && tasks(&waits.resume(false)).is_empty());
     assert!(tasks(&waits.pause("ada").resume(true)).is_empty(), "that only ends the pause");
     assert!(raises(&waits.resume(true)));
-    assert!(!is_readable_by_old_nodes(&waits) && is_readable_by_old_nodes(&waits.abort("ada")));
-}
-
-#[test]
-fn a_wait_is_refused_beside_a_node_that_would_drop_it() {
-    for request in [Request { pause_after_first: true, ..usual() }, Request { pause_before_finish: true, ..usual() }] {
-        let refusal = started(&request, &cluster(OLD)).expect_err("a refusal");
-        assert!(refusal.contains("n2: node-too-old: ") && !refusal.contains("n1"), "{refusal}");
-        let unread = Known { online: Vec::new(), ..cluster(CAN_WAIT) };
-        assert!(started(&request, &unread).is_err_and(|it| it.contains("node-silent")));
-    }
-    let mixed = Known { online: vec![online("n1", REPORTS), online("n2", OLD)], ..cluster(OLD) };
-    assert!(
-        started(&usual(), &mixed).is_err_and(|it| it.contains("n2: node-too-old: ") && it.contains("finish-upgrade"))
-    );
-    assert!(is_readable_by_old_nodes(&started(&usual(), &cluster(OLD)).expect("a plan")));
+    assert!(!has_first_format(&waits) && has_first_format(&waits.abort("ada")));
 }
 
 #[test]
 fn no_timer_finishes_an_upgrade_while_another_node_only_reports() {
-    let soaks = started(&usual(), &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
+    let soaks = started(&usual(), &cluster(ACTS)).expect("a plan").complete(None, "");
     let with = |doc: &UpgradeDoc, withholds_finish| {
         doc.with_facts(&NodeName::new("n2"), &NodeFacts { withholds_finish, ..NodeFacts::default() }, None)
     };
@@ -148,7 +132,7 @@ fn no_timer_finishes_an_upgrade_while_another_node_only_reports() {
     assert!(raises(&soaks) && work(&soaks, None).expect("a task").confirm_running(&held).is_err());
 
     let reported = held.upgrade.as_ref().expect("an upgrade");
-    assert!(!is_readable_by_old_nodes(reported));
+    assert!(!has_first_format(reported));
     assert_eq!(tasks(reported), [Task::Record(Change::Withheld)]);
     let waits = work(reported, None).expect("a task").record(Change::Withheld, &held, "").expect("it runs");
     assert_eq!(waits.awaited(None), Some(Awaited::FinishWithheld));
@@ -177,14 +161,14 @@ fn the_plan_lists_each_feature_and_the_upgrade_raises_no_other() {
         ("eligible.leader.replicas.version", 1),
         ("streams.version", 1),
     ]);
-    let mut known = Known { features: Some(present.clone()), ..cluster(CAN_WAIT) };
+    let mut known = Known { features: Some(present.clone()), ..cluster(ACTS) };
     known.answers.values_mut().flatten().for_each(|answer| answer.runs.kafka = "4.4.0".to_owned());
     let all = started(&usual(), &known).expect("a plan").plan_text();
     assert!(all.contains("    group.version: off -> 1\n    share.version: off -> 2\n"), "{all}");
     assert!(all.contains("kafka-features.sh downgrade") && !all.contains("cannot lower"), "{all}");
 
     let upgrade = doc(&started(&skipping(&["share.version"]), &known).expect("a plan")).upgrade.expect("an upgrade");
-    assert!(upgrade.plan_text().contains("share.version: stays as it is") && !is_readable_by_old_nodes(&upgrade));
+    assert!(upgrade.plan_text().contains("share.version: stays as it is") && !has_first_format(&upgrade));
     present.remove("streams.version");
     assert_eq!(upgrade.features_to_raise(&present, "4.4.0"), [("group.version", 1)]);
     let of_old_node = Upgrade { features: Vec::new(), ..upgrade };
@@ -193,17 +177,16 @@ fn the_plan_lists_each_feature_and_the_upgrade_raises_no_other() {
 }
 
 #[test]
-fn only_an_optional_feature_of_the_release_can_be_left_out_and_only_by_nodes_that_know_how() {
+fn only_an_optional_feature_of_the_release_can_be_left_out() {
     for name in ["share", "metadata.version"] {
-        let refusal = started(&skipping(&[name]), &cluster(CAN_WAIT)).expect_err("a refusal");
+        let refusal = started(&skipping(&[name]), &cluster(ACTS)).expect_err("a refusal");
         assert!(refusal.contains("feature-not-optional") && refusal.contains("share.version"), "{refusal}");
     }
-    assert!(started(&skipping(&["share.version"]), &cluster(OLD)).is_err_and(|it| it.contains("n2: node-too-old")));
 }
 
 #[test]
 fn no_way_back_is_promised_after_the_levels_were_raised_by_hand() {
-    let soaks = started(&usual(), &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
+    let soaks = started(&usual(), &cluster(ACTS)).expect("a plan").complete(None, "");
     let way_back = |level| soaks.with_levels(&levels(&[("metadata.version", level)])).way_back(None);
     assert_eq!(way_back(21), "kafka-node upgrade --back restarts each node with Kafka 3.9.1");
     assert!(way_back(25).starts_with("not possible") && way_back(25).ends_with("metadata.version 25"));
@@ -211,7 +194,7 @@ fn no_way_back_is_promised_after_the_levels_were_raised_by_hand() {
 
 #[test]
 fn after_an_abort_the_node_that_has_gone_back_keeps_its_former_release() {
-    let upgrade = started(&usual(), &cluster(OLD)).expect("a plan");
+    let upgrade = started(&usual(), &cluster(ACTS)).expect("a plan");
     let roll = first_roll(&upgrade);
     let failed = after_step(&roll, "n1", &StepResult::Failed("it uses its former settings".to_owned()));
     assert!(work(&upgrade, Some(&failed)).is_none(), "an operator may still resume");
@@ -249,14 +232,14 @@ fn a_first_step_that_cannot_be_undone_waits_while_a_node_only_reports() {
     let upgrade = started(&usual(), &restarted(REPORTS)).expect("a plan");
     assert_eq!(upgrade.awaited(None), Some(Awaited::FinishWithheld));
     assert!(tasks(&upgrade).is_empty() && raises(&upgrade.resume(true)));
-    assert!(raises(&started(&usual(), &restarted(OLD)).expect("a plan")));
+    assert!(raises(&started(&usual(), &restarted(ACTS)).expect("a plan")));
 }
 
 #[test]
 fn an_upgrade_that_continues_an_aborted_one_skips_the_same_features() {
     let request = Request { pause_before_finish: true, ..skipping(&["share.version"]) };
-    let waits = started(&request, &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
-    let after = |last: Upgrade| started(&usual(), &Known { last: Some(last), ..restarted(CAN_WAIT) }).expect("a plan");
+    let waits = started(&request, &cluster(ACTS)).expect("a plan").complete(None, "");
+    let after = |last: Upgrade| started(&usual(), &Known { last: Some(last), ..restarted(ACTS) }).expect("a plan");
     let continued = after(waits.abort("ada"));
     assert!(continued.plan_text().contains("share.version: stays as it is"));
 
@@ -269,7 +252,7 @@ fn an_upgrade_that_continues_an_aborted_one_skips_the_same_features() {
 
 #[test]
 fn the_timer_ends_the_way_back_only_on_a_healthy_cluster() {
-    let due = started(&usual(), &cluster(CAN_WAIT)).expect("a plan").complete(None, "");
+    let due = started(&usual(), &cluster(ACTS)).expect("a plan").complete(None, "");
     assert!(raises(&due) && tasks(&due).first() == Some(&Task::Prove(Proof::Healthy)), "{:?}", tasks(&due));
     let fault = |registered| {
         let brokers = vec![BrokerSeen { node: NodeName::new("n2"), broker: BrokerId(2), registered }];
@@ -281,8 +264,8 @@ fn the_timer_ends_the_way_back_only_on_a_healthy_cluster() {
 #[test]
 fn a_script_does_not_continue_an_aborted_upgrade() {
     let script = Request { is_unattended: true, ..usual() };
-    let aborted = started(&script, &cluster(CAN_WAIT)).expect("a plan").abort("ada");
-    let known = Known { last: Some(aborted), ..cluster(CAN_WAIT) };
+    let aborted = started(&script, &cluster(ACTS)).expect("a plan").abort("ada");
+    let known = Known { last: Some(aborted), ..cluster(ACTS) };
     assert!(started(&script, &known).is_err_and(|it| it.contains("--retry")));
     assert!(started(&usual(), &known).is_ok());
 }
@@ -293,7 +276,7 @@ fn a_node_that_begins_to_report_holds_back_an_upgrade_without_a_soak_time() {
         let facts = NodeFacts { withholds_finish: true, ..NodeFacts::default() };
         doc(&started(request, known).expect("a plan")).with_facts(&NodeName::new("n2"), &facts, None)?.upgrade
     };
-    let mut with_zookeeper = Known { has_zookeeper: true, uses_controllers: false, ..cluster(CAN_WAIT) };
+    let mut with_zookeeper = Known { has_zookeeper: true, uses_controllers: false, ..cluster(ACTS) };
     let runs = Release { kafka: "3.6.2".to_owned(), protocol: Some("3.6".to_owned()), migration: None };
     let answers = NODES.map(|node| CheckAnswer { node: node.to_owned(), runs: runs.clone(), ..CheckAnswer::default() });
     with_zookeeper.answers = [(Question { kafka: "3.9.1".to_owned(), cluster: None }, answers.into())].into();
@@ -301,8 +284,8 @@ fn a_node_that_begins_to_report_holds_back_an_upgrade_without_a_soak_time() {
     let at_once =
         |to: &str, pause_after_first| Request { to: Some(to.to_owned()), pause_after_first, ..Request::default() };
     for (request, known) in [
-        (at_once("4.4.0", true), &cluster(CAN_WAIT)),
-        (at_once("4.4.0", false), &cluster(CAN_WAIT)),
+        (at_once("4.4.0", true), &cluster(ACTS)),
+        (at_once("4.4.0", false), &cluster(ACTS)),
         (at_once("3.9.1", true), &with_zookeeper),
     ] {
         let due = reported(&request, known).expect("a change").complete(None, "");
@@ -314,7 +297,7 @@ fn a_node_that_begins_to_report_holds_back_an_upgrade_without_a_soak_time() {
 
 #[test]
 fn a_node_without_a_presence_may_be_one_that_only_reports() {
-    let known = Known { online: vec![online("n1", CAN_WAIT)], ..cluster(REPORTS) };
+    let known = Known { online: vec![online("n1", ACTS)], ..cluster(REPORTS) };
     assert_eq!(plan(&usual(), &known).err(), Some(Unplanned::Needs(Need::Presences(vec!["n2".to_owned()]))));
     let reversible = Known { uses_controllers: false, ..known };
     assert!(plan(&usual(), &reversible).is_ok_and(|it| it.upgrade.irreversible().next().is_none()));
@@ -333,19 +316,8 @@ fn a_node_never_returns_to_a_choice_from_before_an_earlier_upgrade() {
 }
 
 #[test]
-fn a_node_that_cannot_read_the_upgrade_any_more_is_named_with_the_way_out() {
-    let (soaks, mixed) = (started(&usual(), &cluster(OLD)).expect("a plan").complete(None, ""), cluster(OLD).online);
-    let held = Upgrade { reporting: ["n1".to_owned()].into(), ..soaks.clone() };
-    let lines = held.unreadable_on(&mixed);
-    assert!(matches!(&lines[..], [line] if line.starts_with("n2 ") && line.contains("upgrade abort")), "{lines:?}");
-    for upgrade in [soaks, held.abort("ada"), held] {
-        assert_eq!(upgrade.unreadable_on(&mixed).is_empty(), is_readable_by_old_nodes(&upgrade));
-    }
-}
-
-#[test]
 fn no_note_announces_a_change_for_a_feature_that_is_left_out() {
-    let mut known = cluster(CAN_WAIT);
+    let mut known = cluster(ACTS);
     known.settings.iter_mut().for_each(|stored| stored.brokers = [(BrokerId(1), Default::default())].into());
     let has_note = |request| plan(&request, &known).expect("a plan").notes.concat().contains("min.insync.replicas");
     assert!(has_note(usual()) && !has_note(skipping(&["eligible.leader.replicas.version"])));
@@ -353,7 +325,7 @@ fn no_note_announces_a_change_for_a_feature_that_is_left_out() {
 
 /// Both nodes run `release`, and the broker of n2 has started with its retention only in hours.
 fn with_hours(release: &str) -> Known {
-    let mut known = cluster(CAN_WAIT);
+    let mut known = cluster(ACTS);
     known.answers.values_mut().flatten().for_each(|answer| answer.runs.kafka = release.to_owned());
     let file = [("log.retention.hours".to_owned(), "720".to_owned())].into();
     let brokers = [(BrokerId(2), Broker { node: "n2".to_owned(), file, ..Broker::default() })].into();
@@ -421,7 +393,7 @@ fn a_script_does_not_repeat_an_upgrade_that_was_undone() {
     let release = |kafka: &str| Release { kafka: kafka.to_owned(), ..Release::default() };
     let after = |from, to| {
         let last = Upgrade::plan(release(to), vec![("n1".to_owned(), release(from))], false, 0);
-        Known { last: Some(last.in_state(RollState::Done)), ..cluster(CAN_WAIT) }
+        Known { last: Some(last.in_state(RollState::Done)), ..cluster(ACTS) }
     };
     let script = Request { is_unattended: true, ..usual() };
     assert!(started(&script, &after("4.4.0", "3.9.1")).is_err_and(|it| it.contains("--retry")));
@@ -431,7 +403,7 @@ fn a_script_does_not_repeat_an_upgrade_that_was_undone() {
 
 /// The upgrade after all nodes have restarted with the new release.
 fn with_new_release(request: &Request) -> Upgrade {
-    let mut upgrade = started(request, &cluster(CAN_WAIT)).expect("a plan");
+    let mut upgrade = started(request, &cluster(ACTS)).expect("a plan");
     assert!(!upgrade.rests(None) && !upgrade.pause("ada").rests(None));
     upgrade.nodes.iter_mut().for_each(|node| "4.4.0".clone_into(&mut node.runs.kafka));
     upgrade.complete(None, "")

@@ -15,7 +15,7 @@ fn planned(to: &str, is_set_up: bool, setup: impl Fn(&str) -> NodeSetup) -> Resu
     let way = Some(Way { bridge: CAREFUL.bridge.to_owned(), cluster: CAREFUL.cluster.to_owned() });
     let mut known =
         Known { has_zookeeper: true, is_set_up, way, settings: Some(Default::default()), ..Known::default() };
-    known.online = ["n1", "n2"].map(|node| super::choices::online(node, super::choices::OLD)).into();
+    known.online = ["n1", "n2"].map(|node| super::choices::online(node, super::choices::ACTS)).into();
     loop {
         let question = match plan(&Request { to: Some(to.to_owned()), ..Request::default() }, &known) {
             Err(Unplanned::Needs(Need::Answers(question))) => question,
@@ -46,6 +46,7 @@ fn nothing_is_downloaded_while_a_node_cannot_get_the_release() {
         node: node.to_owned(),
         runs: release("2.6.0", "2.5"),
         problems: vec!["run kafka-node setup".to_owned()],
+        codes: vec!["kafka-home".to_owned()],
         setup,
         ..CheckAnswer::default()
     };
@@ -54,7 +55,10 @@ fn nothing_is_downloaded_while_a_node_cannot_get_the_release() {
     let known = Known { has_zookeeper: true, answers: [(question, answers)].into(), ..Known::default() };
     let request = Request { to: Some("3.9.1".to_owned()), ..Request::default() };
     let Err(Unplanned::Refused(refusal)) = plan(&request, &known) else { panic!() };
-    assert!(refusal.to_string().ends_with(":\n  n2: run kafka-node setup (not automatic: it is off)"), "{refusal}");
+    assert!(
+        refusal.to_string().ends_with(":\n  n2: kafka-home: run kafka-node setup (not automatic: it is off)"),
+        "{refusal}"
+    );
 }
 
 #[test]

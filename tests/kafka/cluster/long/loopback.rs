@@ -65,7 +65,7 @@ fn brokers_with_oauthbearer_are_supervised_through_a_loopback_listener() {
     assert_eq!(pid_of(&bed.until(1, "ready again", START, ready), "kafka"), pid_of(&one, "kafka"));
     signal(pid_of(&two, "kafka").expect("a pid") as u32, SIGKILL);
     printed += &bed.until_printed(2, "can-reboot", "view-unread");
-    bed.until_printed(2, "elect-leaders", "1\n");
+    bed.until(2, "the next broker", START, |status| ready(status) && pid_of(status, "kafka") != pid_of(&two, "kafka"));
     assert!(password(&bed, 1) == passwords[0] && password(&bed, 2) != passwords[1]);
     printed += &bed.until_printed(1, "can-reboot", "yes: ");
 

@@ -188,7 +188,7 @@ impl World {
         let [machine, boot, life] = self.identity(node);
         let witness = |other: usize| {
             let Presence { session, silent, .. } = &self.stored(other)?.state;
-            Some(Witness { node: name(other), session: *session, silent: silent.clone(), needs_quorum: false })
+            Some(Witness { node: name(other), session: *session, silent: silent.clone() })
         };
         let mut brakes = self.all().filter_map(|it| self.stored(it)?.facts.brake);
         SharedState {

@@ -24,55 +24,6 @@ const SETTINGS: [(&str, &str); 10] = [
     ("../units/kafka-node.tmpfiles", "/usr/lib/tmpfiles.d/kafka-node.conf"),
 ];
 
-/// Pages that released versions name in their messages and units, and the pages that have their text now.
-const MOVED: [(&str, &[&str]); 35] = [
-    ("ansible", &["guides/ansible", "zookeeper/zookeeper-to-kraft", "reference/setup"]),
-    ("apply", &["guides/apply", "reference/changes", "zookeeper/differences"]),
-    ("authorization", &["reference/security-reference"]),
-    ("automatic-setup", &["reference/setup"]),
-    ("backup", &["guides/backup"]),
-    ("check", &["reference/codes"]),
-    ("codes", &["reference/codes"]),
-    ("commands", &["reference/commands"]),
-    ("compatibility", &["reference/limits"]),
-    ("config-reference", &["reference/configuration"]),
-    ("configuration", &["reference/configuration"]),
-    (
-        "failures",
-        &["guides/failures", "guides/clients", "reference/lost-data", "reference/watchdog", "zookeeper/differences"],
-    ),
-    ("how-to", &["guides/nodes-and-disks", "guides/backup"]),
-    ("install", &["guides/install", "reference/setup", "reference/kraft"]),
-    ("kraft", &["reference/kraft", "guides/recovery"]),
-    ("limits", &["reference/limits", "zookeeper/differences"]),
-    ("logs", &["guides/logs", "reference/status-json", "reference/security-reference"]),
-    ("maintenance", &["guides/maintenance", "reference/stops", "reference/changes"]),
-    ("migrate", &["guides/takeover"]),
-    ("monitoring", &["guides/monitoring", "reference/metrics", "reference/lost-data"]),
-    ("nodes-and-disks", &["guides/nodes-and-disks", "reference/changes", "zookeeper/differences"]),
-    ("performance", &["reference/performance"]),
-    ("planning", &["guides/planning", "guides/clients", "reference/limits", "zookeeper/differences"]),
-    ("recovery", &["guides/recovery", "reference/lost-data", "reference/status-json"]),
-    ("secrets", &["reference/security-reference"]),
-    ("security", &["guides/security", "reference/security-reference", "zookeeper/zookeeper-security"]),
-    ("security-reference", &["reference/security-reference", "zookeeper/zookeeper-security"]),
-    ("status-json", &["reference/status-json"]),
-    ("takeover", &["guides/takeover"]),
-    ("troubles", &["reference/codes"]),
-    ("troubleshooting", &["guides/troubleshooting", "reference/lost-data", "zookeeper/differences"]),
-    ("upgrades", &["guides/upgrades", "reference/changes", "reference/kraft", "zookeeper/differences"]),
-    ("watchdog", &["reference/watchdog", "guides/failures"]),
-    ("zookeeper-security", &["zookeeper/zookeeper-security"]),
-    ("zookeeper-to-kraft", &["zookeeper/zookeeper-to-kraft"]),
-];
-
-/// Sections that released messages name: the old page, the title, and the page that has the section now.
-const MOVED_SECTIONS: [(&str, &str, &str); 3] = [
-    ("kraft", "New addresses", "reference/kraft"),
-    ("kraft", "Separate quorums", "reference/kraft"),
-    ("nodes-and-disks", "Deleted topics of a dead broker", "zookeeper/differences"),
-];
-
 /// A file or directory on a node. One whose name ends with `.gz` is compressed when it is written.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -128,13 +79,6 @@ pub(super) fn of(pack: &Pack) -> io::Result<Vec<Entry>> {
         // The test of the alert rules is for contributors.
         let wanted = names(&pack.root.join(source))?.into_iter().filter(|name| !name.contains(".test."));
         all.extend(wanted.map(|name| file(&format!("{source}/{name}"), &format!("{DOC}/{below}/{name}"))));
-    }
-    for (old, new) in MOVED {
-        let links: Vec<String> = new.iter().map(|page| format!("[{page}.md]({page}.md)")).collect();
-        let mut text = format!("This page has moved to {}.\n", links.join(" and "));
-        let sections = MOVED_SECTIONS.iter().filter(|(page, ..)| *page == old);
-        text.extend(sections.map(|(_, title, page)| format!("\n\"{title}\" is in [{page}.md]({page}.md).\n")));
-        all.push(entry(&format!("{DOC}/docs/{old}.md"), Content::Text(text)));
     }
     for name in names(&pack.pages.join("man"))? {
         let section = name.rsplit('.').next().unwrap_or_default();

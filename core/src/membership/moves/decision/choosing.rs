@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::cluster::documents::json::MAX_SIZE;
-use crate::membership::moves::batch::{MOST_MOVES_OF_0_3, Phase, strays};
+use crate::membership::moves::batch::{Phase, strays};
 use crate::membership::moves::hindrance::Cause;
 use crate::membership::moves::selection::{Load, choose, layout_after};
 use crate::membership::moves::state::Freed;
@@ -95,9 +95,6 @@ impl Decider<'_> {
         let load = Load::of(&self.copying, self.observed);
         self.next.memory.chosen =
             choose(&possible, &self.next.batch, load, &self.next.memory.congestion, self.throttle);
-        if self.next.memory.has_old_worker {
-            self.next.memory.chosen.truncate(MOST_MOVES_OF_0_3.saturating_sub(self.next.batch.len()));
-        }
         self.next.has_chosen()
     }
 

@@ -31,15 +31,12 @@ fn a_dead_node_cannot_leave_with_the_id_of_one_that_stays() {
 }
 
 #[test]
-fn a_report_without_ids_is_judged_by_the_cluster_and_by_its_restarts() {
+fn a_report_without_ids_is_judged_by_the_cluster() {
     let registered =
         |id, address: &str| leaving_broker().with(|it| it.seen.brokers.extend([(BrokerId(id), address.into())]));
     registered(3, "n4:9092").is_refused("n4: id-wrong: its broker has the id 3, but its [[node]] says 4");
     assert_eq!(registered(4, "n4:9092").stages()[0], "drain 4");
     with_broker_40(BROKER_LEAVES).is_refused("the broker 40 runs, but no [[node]] has it");
-    let restarts =
-        vec![Restart { role: Role::Controller, reasons: vec!["node.id: 1003 -> 1002".to_owned()], keys: None }];
-    three_nodes().on("n2", |report| report.restarts = restarts.clone()).is_refused("its controller has the id 1003");
 }
 
 #[test]

@@ -66,13 +66,8 @@ fn another_vote_or_address_comes_alone() {
 }
 
 #[test]
-fn an_observer_gets_a_vote_only_if_it_follows_and_all_nodes_compare_whole_lines() {
+fn an_observer_gets_a_vote_only_if_it_follows() {
     let promoted = || ensemble(&[BOTH; 4], 4, &[(4, "n4:2888:3888:observer")]);
     let apart = promoted().with(|known| known.seen.servers.truncate(3));
     apart.on("n4", |report| report.server_data = Some(ServerData::Epoch(9))).is_refused(FOREIGN);
-    promoted().on("n2", |report| report.server_lines.clear()).is_refused("first update kafka-node on all nodes");
-    let reasons = vec!["server.4: n4:2888:3888:observer -> n4:2888:3888".to_owned()];
-    let old = Case::new(ZOOKEEPER, &[BOTH; 4], 4);
-    old.all(|report| report.restarts = vec![Restart { role: Role::ZooKeeper, reasons: reasons.clone(), keys: None }])
-        .is_refused("first update kafka-node on all nodes");
 }

@@ -141,8 +141,6 @@ impl Tour {
             "watchdog on --cluster",
             "actions report all --cluster --because test",
             "actions act all --cluster",
-            "elect-leaders",
-            "upgrade-work",
             "roll reload --yes",
         ] {
             self.run(command, "");

@@ -1,12 +1,10 @@
-//! Decisions read codes and keys. kafka-node 0.4.0 drops those fields and reads words, so today's texts keep them.
+//! Decisions read codes. Words count only in a stored roll that has none.
 
 use kafka_node_core::apply::document::{ApplyDoc, EDITED};
-use kafka_node_core::apply::report::{NodeReport, Restart};
+use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::model::ObjectionCode::{JarsDiffer, PlanOutdated, StepFailed};
-use kafka_node_core::model::{NodeName, Objection, Role, RollVerb, StepResult};
-use kafka_node_core::plan::diff::{BOOTSTRAP, Difference};
-use kafka_node_core::plan::dynamic::UpdateMode;
+use kafka_node_core::model::{NodeName, Objection, RollVerb, StepResult};
 use kafka_node_core::upgrade::stages::release_check::{CheckAnswer, obstacles};
 use kafka_node_core::workflow::setup::NodeSetup;
 
@@ -34,18 +32,6 @@ fn an_operators_reason_does_not_make_a_rolling_restart_a_stage_of_apply() {
     assert!(!ApplyDoc::is_own(&roll("apply, step 2 by hand")));
     assert!(ApplyDoc::is_own(&RollDoc { is_of_apply: Some(true), ..roll("other words") }));
     assert!(ApplyDoc::is_own(&RollDoc { is_of_apply: None, ..roll("apply, step 1 of 1") }));
-}
-
-#[test]
-fn the_keys_of_a_restart_count_and_its_reasons_only_without_them() {
-    let (from, to) = (Some("a:9093".to_owned()), Some("b:9093".to_owned()));
-    let words = Difference { role: Role::Kafka, what: BOOTSTRAP.to_owned(), from, to, mode: UpdateMode::Restart };
-    let changes = |reason: &str, keys: Option<&[&str]>| {
-        let keys = keys.map(|keys| keys.iter().map(|key| (*key).to_owned()).collect());
-        Restart { role: Role::Kafka, reasons: vec![reason.to_owned()], keys }.changes(BOOTSTRAP)
-    };
-    assert!(changes("other words", Some(&[BOOTSTRAP])) && !changes(&words.to_string(), Some(&[])));
-    assert!(changes(&words.to_string(), None) && !changes("-Xmx1g -> -Xmx2g", None));
 }
 
 #[test]
