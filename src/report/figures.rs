@@ -20,7 +20,7 @@ use crate::jvm::hsperf;
 use crate::machine::background::spawn_blocking;
 use crate::machine::capacity::Capacity;
 use crate::machine::process_counters::Stat;
-use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, UpgradeSeen};
+use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, UpgradeSeen, free_percent};
 use crate::write_back::risk::WriteBackFigures;
 
 /// How long an answer waits for the measurement.
@@ -195,9 +195,9 @@ pub struct SafetyFigures {
 }
 
 impl DiskFigures {
-    /// How much of the disk is free, in percent. It is rounded down, as by `df` and in a presence.
+    /// How much of the disk is free, in percent.
     pub fn free_percent(&self) -> u8 {
-        (100.0 * self.free as f64 / self.size.max(1) as f64).floor() as u8
+        free_percent(self.free, self.size).unwrap_or(0)
     }
 }
 

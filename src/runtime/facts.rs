@@ -125,8 +125,7 @@ fn measure_disks(plan: &Plan) -> Measured {
 }
 
 fn disk_facts(disk: &DiskFigures) -> DiskFacts {
-    let percent = u128::from(disk.free) * 100 / u128::from(disk.size.max(1));
-    DiskFacts { path: disk.path.clone(), bytes: disk.size, free_percent: u8::try_from(percent).unwrap_or(100) }
+    DiskFacts { path: disk.path.clone(), bytes: disk.size, free_percent: disk.free_percent() }
 }
 
 /// Whether the files differ from the supervisor's configuration `loaded`, and how they differ from the JVMs. `stamps`

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_node_core::space::look::{Limit, Look, QuotasSeen, Replica};
-use kafka_node_core::space::quotas::{Brake, Changes, ends_batch};
+use kafka_node_core::space::quota_requests::{Brake, Changes, ends_batch};
 use kafka_node_core::space::watch::Change;
 
 use crate::cluster::documents::presence::OVERDUE;

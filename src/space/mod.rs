@@ -8,4 +8,4 @@ pub(crate) mod rescue;
 pub(crate) mod reserve;
 pub(crate) mod sample;
 
-pub use kafka_node_core::space::quotas;
+pub use kafka_node_core::space::quota_requests;

@@ -24,7 +24,7 @@ use crate::model::MigrationPhase;
 use crate::model::settings::{QUOTA_CLIENT, QUOTA_USER, QuotaChange, QuotaEntity};
 use crate::start_guard::metadata;
 
-use super::quotas::{Changes, Entity, KEY, MARKER, Name, Quotas};
+use super::quota_requests::{Changes, Entity, KEY, MARKER, Name, Quotas};
 
 /// The time for a step whose failure does not count.
 const OPTIONAL_LIMIT: Duration = Duration::from_secs(2);

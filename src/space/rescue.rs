@@ -29,8 +29,8 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::as_owner_of;
 use crate::model::{Role, WaitReason};
 
+use super::quota_requests::{Brake, Rate, steps};
 use super::quota_store::{self, Via};
-use super::quotas::{Brake, Rate, steps};
 use super::reserve::{self, Found, Room};
 use super::{catch_up, sample};
 

@@ -349,7 +349,7 @@ fn core_has_no_library_with_effects_and_the_simulation_has_only_core() {
         Vec::from_iter(manifest["dependencies"].as_table().expect("a table").keys().cloned())
     };
     let of_core = dependencies(include_str!("../../core/Cargo.toml"));
-    assert_eq!(of_core, ["adler2", "base64", "serde", "serde_json", "thiserror", "toml"]);
+    assert_eq!(of_core, ["adler2", "base64", "crc32c", "serde", "serde_json", "thiserror", "toml"]);
     assert_eq!(dependencies(include_str!("../sim/Cargo.toml")), ["kafka-node-core"]);
 }
 

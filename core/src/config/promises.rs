@@ -1,4 +1,4 @@
-//! The settings of an operator that cancel a promise of `[security] enabled`. His properties win over those of the key,
+//! The settings of an operator that cancel a promise of `[security] enabled`. Those properties win over those of the key,
 //! and an old file often repeats Kafka's defaults.
 
 use super::endpoints::protocol_in;
@@ -18,7 +18,7 @@ pub struct Cancelled {
     pub effect: &'static str,
 }
 
-/// Those of this node.
+/// The settings of this node that cancel a promise; none unless the node is secured, or being secured.
 pub fn cancelled(config: &Config) -> Vec<Cancelled> {
     if !config.security.enabled && config.security.phase == SecurityPhase::Open {
         return Vec::new();

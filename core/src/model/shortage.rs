@@ -64,12 +64,17 @@ pub struct DiskUse {
     pub other_files_grow: bool,
 }
 
+/// How much of a disk is free; `None` if its size is unknown. It is rounded down as by `df`, and in the steps of a
+/// presence, so that a node and its peers get the same figure.
+pub fn free_percent(free: u64, size: u64) -> Option<u8> {
+    let percent = if size >= 100 { free / (size / 100) } else { free.saturating_mul(100).checked_div(size)? };
+    Some(percent.min(100) as u8)
+}
+
 impl DiskUse {
-    /// Of the fullest of these disks. It is rounded down as by `df`, and in the steps of a presence, so that a node and
-    /// its peers get the same figure.
+    /// The [`free_percent`] of the fullest of these disks.
     pub fn least_free_percent(disks: &[DiskUse]) -> Option<u8> {
-        let percent = |disk: &DiskUse| (disk.free / (disk.size / 100).max(1)).min(100) as u8;
-        disks.iter().filter(|disk| disk.size > 0).map(percent).min()
+        disks.iter().filter_map(|disk| free_percent(disk.free, disk.size)).min()
     }
 }
 

@@ -94,7 +94,8 @@ pub(crate) fn batch_in(offset: i64, epoch: i32, time: i64, records: &[(Option<u8
     let body = [&attributes[..], &last.to_be_bytes(), &times, &none, &count.to_be_bytes(), &encoded].concat();
     let (epoch, magic) = (epoch.to_be_bytes(), [2]);
     let length = (epoch.len() + magic.len() + 4 + body.len()) as i32;
-    [&offset.to_be_bytes()[..], &length.to_be_bytes(), &epoch, &magic, &crc32c(&body).to_be_bytes(), &body].concat()
+    [&offset.to_be_bytes()[..], &length.to_be_bytes(), &epoch, &magic, &crc32c::crc32c(&body).to_be_bytes(), &body]
+        .concat()
 }
 
 /// A string in flexible versions: its length plus 1, then its bytes.
@@ -118,19 +119,12 @@ pub(crate) fn unsigned(mut rest: usize) -> Vec<u8> {
     bytes
 }
 
-/// CRC-32C (Castagnoli), one bit at a time. Speed does not matter: it runs only for a new or a recovered quorum.
-fn crc32c(bytes: &[u8]) -> u32 {
-    let step = |crc: u32| if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
-    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_that_of_the_standard() {
-        assert_eq!(crc32c(b"123456789"), 0xe306_9283);
+    fn a_number_of_variable_length_has_its_sign_in_the_lowest_bit() {
         assert_eq!((varint(0), varint(63), varint(64), varint(300)), (vec![0], vec![126], vec![128, 1], vec![216, 4]));
     }
 }

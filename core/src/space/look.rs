@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{BrakeFacts, BrokerId, PartitionId};
 
 use super::disk::Sample;
-use super::quotas::{self, Brake, Quotas, Rate};
+use super::quota_requests::{self, Brake, Quotas, Rate};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Look {
@@ -75,11 +75,11 @@ pub(super) enum Need {
 impl QuotasSeen {
     pub fn of(quotas: &Quotas) -> QuotasSeen {
         let brake = Brake::of(quotas);
-        let unheld = brake.rate().map(|rate| quotas::unheld(quotas, rate)).unwrap_or_default();
+        let unheld = brake.rate().map(|rate| quota_requests::unheld(quotas, rate)).unwrap_or_default();
         QuotasSeen {
             brake,
-            braking: quotas::last_braking(quotas),
-            is_incomplete: brake.rate().is_some() && !quotas::steps(quotas, brake, 0).is_empty(),
+            braking: quota_requests::last_braking(quotas),
+            is_incomplete: brake.rate().is_some() && !quota_requests::steps(quotas, brake, 0).is_empty(),
             unheld: unheld.iter().take(3).map(ToString::to_string).collect(),
         }
     }

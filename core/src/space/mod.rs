@@ -1,11 +1,11 @@
 //! Decides about disks that fill. Start at `watch`.
 
 pub mod catch_up;
-mod demand;
 pub mod disk;
 mod growth;
 pub mod look;
-pub mod quotas;
+mod producer_quota;
+pub mod quota_requests;
 pub mod reminders;
 pub mod rescue;
 pub mod reserve;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use crate::config::ReserveSize;
 use crate::model::{BrokerId, MIB, Moment, PartitionSeen};
 
-use super::quotas::{Brake, Rate};
+use super::quota_requests::{Brake, Rate};
 use super::reserve::{self, Found, Room, SPARE_INODES};
 
 /// The least time between two steps of the quota.
-pub const HALVING: Duration = super::demand::STEP;
+pub const HALVING: Duration = super::producer_quota::STEP;
 /// A client that sends ten times as much to one broker pauses for less than two minutes.
 const FIRST_QUOTA: u64 = 8 * MIB;
 /// How long a brake counts as set after the stop of the JVM that only voted. The quorum may be gone without it.

@@ -6,7 +6,7 @@ use crate::model::{Reserve, Shortage, Span, per_second, size};
 
 use super::disk::Disk;
 use super::growth::Cause;
-use super::quotas::Rate;
+use super::quota_requests::Rate;
 
 const MAKE_ROOM: &str = "kafka-node disks shows what uses the space; shorten a retention, or add a disk";
 const OTHER_FILES: &str = "find them with du -x, and move or delete them, but nothing in a data directory of the broker \

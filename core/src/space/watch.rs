@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{BrakeFacts, BrokerId, DiskUse, Moment, Shortage};
 
-use super::demand::{Demand, PAUSE, Situation};
 use super::disk::{HOLD, Sample};
 use super::growth::Growth;
 use super::look::{Look, Need, Place, QuotasSeen};
-use super::quotas::{self, Brake, Changes, Quotas, Rate};
+use super::producer_quota::{Demand, PAUSE, Situation};
+use super::quota_requests::{self, Brake, Changes, Quotas, Rate};
 use super::traffic::Traffic;
 use super::warnings;
 use super::watched::Watched;
@@ -122,8 +122,8 @@ impl Change {
 
     /// The requests for the `quotas` as they are now; none if another node has changed the brake meanwhile.
     pub fn steps(self, quotas: &Quotas, clock: u64) -> Vec<Changes> {
-        let is_unchanged = Brake::of(quotas) == self.from && quotas::last_braking(quotas) == self.braking;
-        if is_unchanged { quotas::steps(quotas, self.to, clock) } else { Vec::new() }
+        let is_unchanged = Brake::of(quotas) == self.from && quota_requests::last_braking(quotas) == self.braking;
+        if is_unchanged { quota_requests::steps(quotas, self.to, clock) } else { Vec::new() }
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::model::{MIB, Moment};
 
-use super::demand::Demand;
 use super::disk::Disk;
 use super::look::{Need, Replica};
+use super::producer_quota::Demand;
 use super::traffic::Traffic;
 use super::watch::Site;
 

@@ -47,7 +47,7 @@ enum PeerSupervisor {
     },
     /// It has a presence, and the machine is not fenced. Contains the reason until that is logged.
     Exempt(Option<NotFencedReason>),
-    /// It has no presence in ZooKeeper.
+    /// There is none to challenge: it has no presence in ZooKeeper, or the cluster has no ZooKeeper.
     Absent,
 }
 
@@ -91,7 +91,11 @@ impl Outage {
             }
             (ChallengeOutcome::Open(_), PeerSupervisor::Challenged { since, unanswered, .. }) => {
                 let began = since.filter(|_| is_prompt).unwrap_or(now);
-                (*since, *unanswered) = (Some(began), (began + limit <= sent).then_some(sent));
+                *since = Some(began);
+                // The reply shows the challenge as it was when the request was sent, or later. So only a request that
+                // was sent after the limit proves that the other supervisor has missed it.
+                let has_missed_limit = began + limit <= sent;
+                *unanswered = has_missed_limit.then_some(sent);
             }
         }
         // Without a verdict to come, a challenge only shows whether the presence still exists.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::workflow::Workflow;
 use crate::model::{ActionMode, NodeName, WorkKind, WorkTask};
 
 use super::{Documents, LongWork, exclusion};
@@ -47,6 +48,15 @@ pub enum Turn {
     Obsolete,
 }
 
+impl Turn {
+    fn waits_for(&self) -> Option<&str> {
+        match self {
+            Turn::Repeats(reason) | Turn::HandsOver(reason) => reason.as_deref(),
+            Turn::Done | Turn::Hurries | Turn::Obsolete => None,
+        }
+    }
+}
+
 /// One node's part of one kind of work.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Worker {
@@ -64,8 +74,7 @@ pub trait Worker {
     ) -> Result<Turn, String>;
 }
 
-/// Does what is due for `node`. `due` is the task for which the supervisor has waited; one of an earlier release does
-/// not name it. Work of the kind `Other` excludes this one.
+/// Does what is due for `node`. `due` is the task for which the supervisor has waited, if any. Work of the kind `Other` excludes this one.
 pub async fn work<W: Worker, Other: LongWork>(
     documents: &impl Documents,
     node: &NodeName,
@@ -112,23 +121,15 @@ async fn shift<W: Worker, Other: LongWork>(
         };
         let obstacle = match &turn {
             Ok(Turn::Obsolete) => break,
-            Ok(Turn::Done | Turn::Hurries | Turn::Repeats(None) | Turn::HandsOver(None)) => None,
-            Ok(Turn::Repeats(Some(reason)) | Turn::HandsOver(Some(reason))) | Err(reason) => Some(reason.as_str()),
+            Ok(turn) => turn.waits_for(),
+            Err(error) => Some(error.as_str()),
         };
-        if flow.obstacle.as_ref().map(|it| it.reason.as_str()) != obstacle {
-            let is_for_all = worker.is_for_all(doc, roll, &task);
-            let report = |stored: &W::Doc| {
-                let mut stored = stored.clone();
-                let same = stored.flow_mut().filter(|stored| stored.roll_id() == flow.roll_id());
-                same.into_iter().for_each(|flow| flow.report(node, obstacle, is_for_all, &documents.wall_clock()));
-                Ok(stored)
-            };
-            let _ = documents.edit(report).await; // the journal has errors too
-        }
+        report::<W::Doc>(documents, flow, node, obstacle, worker.is_for_all(doc, roll, &task)).await;
         match turn? {
             Turn::Done => outcome.has_advanced = true,
             Turn::Repeats(_) => documents.pause(PAUSE).await,
             Turn::Hurries => documents.pause(SHORT_PAUSE).await,
+            // The next child may begin at once if this round, or another node, has changed the documents.
             Turn::HandsOver(None) if !outcome.reloads => {
                 outcome.has_advanced |= !documents.read_with_roll::<W::Doc>().await.is_ok_and(|now| now == read);
                 break;
@@ -137,4 +138,26 @@ async fn shift<W: Worker, Other: LongWork>(
         }
     }
     Ok(())
+}
+
+/// Stores what the task of `node` waits for, or that it no longer waits, unless `flow` says so already.
+async fn report<Doc: LongWork>(
+    documents: &impl Documents,
+    flow: &Workflow<Doc::Stage>,
+    node: &NodeName,
+    obstacle: Option<&str>,
+    is_for_all: bool,
+) {
+    if flow.obstacle.as_ref().map(|stored| stored.reason.as_str()) == obstacle {
+        return;
+    }
+    let change = |stored: &Doc| {
+        let mut stored = stored.clone();
+        // Another stage may have begun since the round.
+        if let Some(same) = stored.flow_mut().filter(|stored| stored.roll_id() == flow.roll_id()) {
+            same.report(node, obstacle, is_for_all, &documents.wall_clock());
+        }
+        Ok(stored)
+    };
+    let _ = documents.edit(change).await; // the journal has errors too
 }

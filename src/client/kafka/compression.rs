@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::model::checksum::{IEEE, crc};
+use crc::{CRC_32_ISO_HDLC, Crc};
 
 /// The number is that in the attributes of a record batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,8 @@ impl Codec {
             // RFC 1952 and 1951: the header, one final stored block, checksum and size.
             Codec::Gzip => {
                 let head = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
-                let (checksum, size) = (crc(IEEE, data).to_le_bytes(), u32::from(length).to_le_bytes());
+                let (checksum, size) =
+                    (Crc::<u32>::new(&CRC_32_ISO_HDLC).checksum(data).to_le_bytes(), u32::from(length).to_le_bytes());
                 [&head[..], &length.to_le_bytes(), &(!length).to_le_bytes(), data, &checksum, &size].concat()
             }
             // Without Java's stream header, as librdkafka sends it: the size as a varint, and one literal whose length

@@ -31,7 +31,6 @@ use kafka_protocol::records::{
 };
 
 use crate::machine::deadline::Deadline;
-use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::{BrokerId, PartitionSeen};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
@@ -639,7 +638,7 @@ fn compressed(plain: &[u8], codec: Codec) -> Option<Bytes> {
     batch[ATTRIBUTES][1] |= codec as u8;
     let length = u32::try_from(batch.len() - LENGTH.end).ok()?;
     batch[LENGTH].copy_from_slice(&length.to_be_bytes());
-    let checksum = crc(CASTAGNOLI, &batch[CHECKSUM.end..]);
+    let checksum = crc32c::crc32c(&batch[CHECKSUM.end..]);
     batch[CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
     Some(batch.into())
 }
@@ -651,12 +650,12 @@ mod tests {
     #[test]
     fn a_batch_in_another_format_has_its_own_length_and_checksum() {
         let plain = batch(&[(b"a".to_vec(), b"x".to_vec())]).expect("a batch");
-        assert_eq!(plain[CHECKSUM], crc(CASTAGNOLI, &plain[CHECKSUM.end..]).to_be_bytes(), "as the encoder does it");
+        assert_eq!(plain[CHECKSUM], crc32c::crc32c(&plain[CHECKSUM.end..]).to_be_bytes(), "as the encoder does it");
         for codec in Codec::ALL {
             let mut rest = compressed(&plain, codec).expect("small");
             let whole = first_batch(&mut rest).expect("complete");
             assert!(rest.is_empty() && is_compressed(&whole), "{codec}");
-            assert_eq!(whole[CHECKSUM], crc(CASTAGNOLI, &whole[CHECKSUM.end..]).to_be_bytes());
+            assert_eq!(whole[CHECKSUM], crc32c::crc32c(&whole[CHECKSUM.end..]).to_be_bytes());
         }
     }
 

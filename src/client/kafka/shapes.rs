@@ -14,19 +14,30 @@ const LONG_BYTES: usize = 10;
 /// list.
 fn shape(key: ApiKey, version: i16) -> Option<&'static str> {
     Some(match (key, version) {
+        // error, [API, lowest version, highest version]
         (ApiKey::ApiVersions, 0) => "2[222]",
+        // throttle, [broker, host, port, rack], cluster, controller,
+        // [error, topic, is internal, [error, partition, leader, [replica], [in sync]]].
+        // Version 5 adds [offline] to a partition, 7 its leader epoch, and 8 the rights on a topic and on the cluster.
         (ApiKey::Metadata, 4) => "4[4s4s]s4[2s1[244[4][4]]]",
         (ApiKey::Metadata, 5 | 6) => "4[4s4s]s4[2s1[244[4][4][4]]]",
         (ApiKey::Metadata, 7) => "4[4s4s]s4[2s1[2444[4][4][4]]]",
         (ApiKey::Metadata, 8) => "4[4s4s]s4[2s1[2444[4][4][4]]4]4",
+        // [topic, [partition, error, offset, time]], throttle. Version 5 adds the first offset of the log.
         (ApiKey::Produce, 3 | 4) => "[s[4288]]4",
         (ApiKey::Produce, 5..=7) => "[s[42888]]4",
+        // throttle, error, session, [topic, [partition, error, high watermark, last stable offset, first offset,
+        // [aborted producer, its first offset], preferred replica, records]]
         (ApiKey::Fetch, 11) => "424[s[42888[88]4b]]",
+        // [topic, [partition, error, time, offset]]. Version 2 begins with the throttle, and 4 adds the leader epoch.
         (ApiKey::ListOffsets, 1) => "[s[4288]]",
         (ApiKey::ListOffsets, 2 | 3) => "4[s[4288]]",
         (ApiKey::ListOffsets, 4 | 5) => "4[s[42884]]",
+        // throttle, [topic, error, message]
         (ApiKey::CreateTopics, 2..=4) => "4[s2s]",
+        // throttle, [error, message, type, name, [key, value, is read-only, source, is secret, [key, value, source]]]
         (ApiKey::DescribeConfigs, 1 | 2) => "4[2s1s[ss111[ss1]]]",
+        // throttle, [error, message, type, name]
         (ApiKey::IncrementalAlterConfigs, 0) => "4[2s1s]",
         _ => return None, // only short-lived processes send the others
     })

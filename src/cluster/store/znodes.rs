@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use kafka_node_core::space::quotas::MARKER;
+use kafka_node_core::space::quota_requests::MARKER;
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 use crate::client::zookeeper::config_znode::ConfigZnode;

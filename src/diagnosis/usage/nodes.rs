@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::model::{DiskUse, NodeFacts, Reserve, Shortage};
+use crate::model::{DiskUse, NodeFacts, Reserve, Shortage, free_percent};
 
 use super::topics::{Replicas, has_path};
 
@@ -54,7 +54,7 @@ impl NodeUse {
 
 impl Disk {
     pub(crate) fn free_percent(&self) -> u64 {
-        self.free.saturating_mul(100).checked_div(self.size).unwrap_or(100)
+        free_percent(self.free, self.size).map_or(100, u64::from)
     }
 
     fn room_percent(&self) -> u64 {

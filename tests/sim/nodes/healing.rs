@@ -3,7 +3,7 @@
 use std::fmt;
 
 use kafka_node_core::model::{BrokerId, MIB};
-use kafka_node_core::space::quotas::Brake;
+use kafka_node_core::space::quota_requests::Brake;
 
 use crate::clock::{MIN, SEC, Time};
 use crate::invariants::{Broken, hold};

@@ -2,7 +2,7 @@
 
 use kafka_node_core::config::{Config, read};
 use kafka_node_core::model::{GIB, MIB, RollVerb};
-use kafka_node_core::space::quotas::Entity;
+use kafka_node_core::space::quota_requests::Entity;
 
 use crate::clock::{MIN, Time};
 use crate::{name, percent};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kafka_node_core::assessment::{Assessment, Level, Observation, Statement, Subject, Surroundings, assess};
 use kafka_node_core::model::{QuorumAnswer, Shortage};
-use kafka_node_core::space::quotas::Brake;
+use kafka_node_core::space::quota_requests::Brake;
 
 use crate::clock::{SEC, Time};
 use crate::invariants::{Broken, hold};

@@ -9,7 +9,7 @@ use kafka_node_core::config::Config;
 use kafka_node_core::model::{Automatic, Moment, Rng, RunId, SessionId};
 use kafka_node_core::node::{Input, RunningJvm};
 use kafka_node_core::resources::sample::Traffic;
-use kafka_node_core::space::quotas::Quotas;
+use kafka_node_core::space::quota_requests::Quotas;
 use kafka_node_core::supervisor::Event;
 use kafka_node_core::write_back::cut::Missing;
 

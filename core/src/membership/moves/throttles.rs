@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::store::topic_settings::{PRESENCE_TOPIC, TOPIC};
 use crate::membership::placement::Goal;
-use crate::model::checksum::{CASTAGNOLI, crc};
 use crate::model::settings::{Alteration, Resource, Settings};
 use crate::model::{BrokerId, MIB};
 use crate::space::catch_up;
@@ -123,7 +122,7 @@ fn pieces(value: Option<&String>) -> Vec<String> {
 }
 
 fn checksum(value: &str) -> u32 {
-    crc(CASTAGNOLI, value.as_bytes())
+    crc32c::crc32c(value.as_bytes())
 }
 
 /// The throttles of a batch. A rate acts only on the listed replicas, and Kafka 2.6 ignores a cluster-wide one.

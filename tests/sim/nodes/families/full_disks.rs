@@ -1,7 +1,7 @@
 //! Producers that fill all disks, until an operator shortens the retention.
 
 use kafka_node_core::model::{GIB, MIB, Rng};
-use kafka_node_core::space::quotas::{Entity, Name};
+use kafka_node_core::space::quota_requests::{Entity, Name};
 
 use crate::clock::{SEC, Time};
 use crate::nodes::schedule::{Client, Cluster, Kind, Library, NewPartition, Quirk, Retention, Schedule, Step};

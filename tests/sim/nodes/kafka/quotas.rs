@@ -1,7 +1,7 @@
 //! The cluster's quotas, and how a broker applies them (`ClientQuotaManager`): it accepts a request, and then orders a
 //! pause.
 
-use kafka_node_core::space::quotas::{Brake, Entity, Name, Quotas};
+use kafka_node_core::space::quota_requests::{Brake, Entity, Name, Quotas};
 
 use crate::clock::{SEC, Time};
 

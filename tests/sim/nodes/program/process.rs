@@ -7,7 +7,7 @@ use kafka_node_core::model::{
     Automatic, Evidence, ExitStatus, Intervention, Moment, Rng, Role, RunFact, RunId, Shortage,
 };
 use kafka_node_core::node::{self, Input, Node, Now, Output, Past, SpaceRound};
-use kafka_node_core::space::quotas::Entity;
+use kafka_node_core::space::quota_requests::Entity;
 use kafka_node_core::space::watch::Watch;
 use kafka_node_core::supervisor::{Action, Event, FoundRun, FoundRuns, Liveness, NodeView, Policy};
 

@@ -7,7 +7,7 @@ use kafka_node_core::model::{Automatic, Moment, Reserve};
 use kafka_node_core::node::{Input, JobKind, Reading, SpaceRound};
 use kafka_node_core::space::disk::Sample;
 use kafka_node_core::space::look::{Limit, Look, QuotasSeen, Replica};
-use kafka_node_core::space::quotas::{OWN_CLIENT, Quotas};
+use kafka_node_core::space::quota_requests::{OWN_CLIENT, Quotas};
 use kafka_node_core::space::reserve::{self, Found, Room, Step};
 use kafka_node_core::space::watch::{Change, Findings, Site};
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use kafka_node_core::model::{GIB, MIB, Rng, Shortage};
-use kafka_node_core::space::quotas::{Brake, Entity, OWN_CLIENT, Quotas, Rate, steps};
+use kafka_node_core::space::quota_requests::{Brake, Entity, OWN_CLIENT, Quotas, Rate, steps};
 use kafka_node_core::space::reserve::Found;
 
 use crate::clock::{MIN, SEC, Time};

@@ -1,7 +1,7 @@
 //! Changes of the brake by two nodes whose single writes mix.
 
 use kafka_node_core::space::look::QuotasSeen;
-use kafka_node_core::space::quotas::{Brake, Changes, Entity, Name, Quotas, Rate, ends_batch, steps, unheld};
+use kafka_node_core::space::quota_requests::{Brake, Changes, Entity, Name, Quotas, Rate, ends_batch, steps, unheld};
 use kafka_node_core::space::watch::Change;
 
 fn write(quotas: &mut Quotas, steps: &[Changes]) {

@@ -1,6 +1,6 @@
-//! The quota that one disk asks for. There are four rules:
+//! The quota that one disk asks for, its "demand". There are four rules:
 //!
-//! 1. A demand begins in the last minute of a disk that the clients need.
+//! 1. A demand begins when a disk will be full within a minute, and the clients cannot do without that disk.
 //! 2. The quota falls while the producers write more to that disk than it bears.
 //! 3. It rises while they write less than half of that, or the disk has not grown.
 //! 4. The demand ends when the quota holds none of that disk's producers, or the disk has ample room.
@@ -16,7 +16,7 @@ use crate::model::{MIB, Moment};
 
 use super::disk::Disk;
 use super::look::Need;
-use super::quotas::Rate;
+use super::quota_requests::Rate;
 use super::trend::WINDOW;
 
 /// The time between two halvings. A pause then has at most about [`PAUSE`].
