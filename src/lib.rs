@@ -35,6 +35,8 @@ pub mod security;
 pub mod setup;
 pub mod space;
 pub mod start_guard;
+#[cfg(test)]
+mod stored_tests;
 pub mod takeover;
 pub(crate) mod trial;
 pub mod upgrade;

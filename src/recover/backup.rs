@@ -238,7 +238,7 @@ pub(crate) fn manifest_of(path: &Path) -> Result<Manifest, String> {
 }
 
 /// The partitions that a backup lists, or why it lists none. Blocks.
-pub(super) fn disks_of(path: &Path) -> Result<BrokerDisks, String> {
+pub(crate) fn disks_of(path: &Path) -> Result<BrokerDisks, String> {
     let read = || -> io::Result<Result<BrokerDisks, String>> {
         for entry in Archive::new(File::open(path)?).entries()? {
             let entry = entry?;

@@ -22,7 +22,7 @@ const FILE: &str = "disk-stamps";
 type Stamps = BTreeMap<PathBuf, u64>;
 
 /// The log directories of the last broker that ran, each with a time that its disk has certainly stored. Blocks.
-pub(super) fn recorded(state_dir: &Path) -> Stamps {
+pub(crate) fn recorded(state_dir: &Path) -> Stamps {
     serde_json::from_slice(&fs::read(state_dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
 }
 

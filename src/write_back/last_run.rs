@@ -29,7 +29,7 @@ pub(crate) fn note_start(state_dir: &Path, log_dirs: &[PathBuf]) {
     change(state_dir, |run| run.note_start(read_traces, kernel::own_delay()));
 }
 
-pub(super) fn read(state_dir: &Path) -> LastRun {
+pub(crate) fn read(state_dir: &Path) -> LastRun {
     state_file::read(&state_dir.join(FILE))
 }
 

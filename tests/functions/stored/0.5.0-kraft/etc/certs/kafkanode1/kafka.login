@@ -1,0 +1,1 @@
+org.apache.kafka.common.security.plain.PlainLoginModule required username="kafka-node-f70f73b2" password="03e14fdc5009744792322fe45a298bd4" user_kafka-node-f70f73b2="03e14fdc5009744792322fe45a298bd4" user_admin="cb9f043f2f44f18b1f257b5fbc93ca51";

@@ -1,0 +1,1 @@
+org.apache.kafka.common.security.plain.PlainLoginModule required username="kafka-node-1e7d5719" password="e1502b120078cc4990729aef516a3bc7" user_kafka-node-1e7d5719="e1502b120078cc4990729aef516a3bc7" user_admin="354e34577f145f075dd771a77a857e3b";
