@@ -1,0 +1,1 @@
+org.apache.kafka.common.security.plain.PlainLoginModule required username="kafka-node" password="08afdc7bed686c6c88d24e69c460d825" user_kafka-node="08afdc7bed686c6c88d24e69c460d825" user_admin="79220f32dff446dd5e524dd7a26ea8de";
