@@ -206,7 +206,7 @@ def record(args: argparse.Namespace) -> None:
     save(out / "documents.jsonl", thinned(documents(args.quorum)))
     target = Path(__file__).resolve().parent / f"{version}-{args.quorum}"
     shutil.rmtree(target, ignore_errors=True)
-    shutil.copytree(out, target)
+    copy_new(out, target)  # without the modes: a user without rights runs the test
 
 
 def operate(args: argparse.Namespace, release: tuple[int, ...], out: Path) -> None:
