@@ -43,7 +43,7 @@ use crate::recover::tree::Tree;
 use crate::recover::{backup, order};
 use crate::report::{history, watchdog_files};
 use crate::security::bundles::{self, Changes, Directory};
-use crate::space::quotas::{self, Brake, Entity, Quotas, Rate};
+use crate::space::quota_requests::{self, Brake, Entity, Quotas, Rate};
 use crate::start_guard::metadata::read_copy;
 use crate::start_guard::stamps;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -410,11 +410,14 @@ fn open_quotas(file: &Path) {
         let path = znode.unwrap();
         let name = path.strip_prefix("/config/clients/").unwrap();
         let entity = if name == "<default>" { Entity::ANY_CLIENT } else { Entity::client(&decoded(name)) };
-        all.insert(entity, ConfigZnode::parse(&path, value.as_bytes()).unwrap().config[quotas::KEY].parse().unwrap());
+        all.insert(
+            entity,
+            ConfigZnode::parse(&path, value.as_bytes()).unwrap().config[quota_requests::KEY].parse().unwrap(),
+        );
     }
     assert_eq!(Brake::of(&all), Brake::On(Rate::CRAWL));
     for target in [Brake::Lifted, Brake::Off] {
-        for (entity, value) in quotas::steps(&all, target, 0).into_iter().flatten() {
+        for (entity, value) in quota_requests::steps(&all, target, 0).into_iter().flatten() {
             match value {
                 Some(value) => all.insert(entity, value),
                 None => all.remove(&entity),

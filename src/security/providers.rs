@@ -197,6 +197,7 @@ mod tests {
     }
 
     #[test]
+    #[allow(clippy::disallowed_methods)] // the file that a reference names
     fn a_reference_to_something_that_is_not_there_is_broken() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("secrets").display().to_string();

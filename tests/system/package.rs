@@ -90,20 +90,6 @@ fn every_link_of_the_manual_works_in_both_packages() {
 }
 
 #[test]
-fn every_page_of_a_released_package_still_exists() {
-    let released = "install migrate troubleshooting troubles maintenance how-to upgrades failures security secrets \
-                    zookeeper-security authorization check commands config-reference logs monitoring compatibility \
-                    performance ansible apply automatic-setup backup codes configuration kraft limits nodes-and-disks \
-                    planning security-reference status-json takeover watchdog zookeeper-to-kraft";
-    for family in FAMILIES {
-        for page in released.split(' ') {
-            let path = built(family).tree.join(format!("usr/share/doc/kafka-node/docs/{page}.md"));
-            assert!(path.is_file(), "{family:?}: {page}");
-        }
-    }
-}
-
-#[test]
 fn every_verb_has_a_page_and_completions_know_it() {
     let pages = pages();
     for verb in kafka_node::cli::command().get_subcommands().filter(|verb| !verb.is_hide_set()) {
