@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 240
     # Real clusters need Debian, root, cgroups and loop devices. Their disks are in /dev/shm.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5

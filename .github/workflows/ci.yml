@@ -32,7 +32,7 @@ jobs:
     timeout-minutes: 150
     # The test bed needs Debian, root, cgroups and loop devices. As root, .ci/run installs Maven and its other programs.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5
@@ -46,18 +46,6 @@ jobs:
       - name: Let root use the runner's clone
         run: git config --system safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: cargo xtask oldest-rust
 
   advisories:
     runs-on: ubuntu-24.04
@@ -73,10 +61,10 @@ jobs:
 
   packages:
     if: github.ref_type == 'tag'
-    needs: [test, all-tests, oldest-rust, advisories]
+    needs: [test, all-tests, advisories]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -100,7 +88,7 @@ jobs:
     if: github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

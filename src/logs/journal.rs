@@ -186,7 +186,7 @@ pub(super) fn limit(root: &Path, since: impl FnOnce() -> Option<SystemTime>) -> 
         }
     }
     // If either value is zero, there is no limit.
-    (Some(Limit { burst, interval }).filter(|_| burst > 0 && !interval.is_zero()), warnings)
+    ((burst > 0 && !interval.is_zero()).then_some(Limit { burst, interval }), warnings)
 }
 
 /// The main file and its drop-ins, in the order in which journald applies them.

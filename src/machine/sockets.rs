@@ -127,8 +127,8 @@ fn hex_address(text: &str) -> Option<IpAddr> {
         8 => Some(Ipv4Addr::from(word(0)?).into()),
         32 => {
             let mut octets = [0u8; 16];
-            for (at, part) in octets.chunks_exact_mut(4).enumerate() {
-                part.copy_from_slice(&word(at)?);
+            for (at, part) in octets.as_chunks_mut::<4>().0.iter_mut().enumerate() {
+                *part = word(at)?;
             }
             Some(Ipv6Addr::from(octets).into())
         }

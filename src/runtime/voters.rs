@@ -87,7 +87,7 @@ fn state(view: &NodeView) -> Option<(RunId, bool)> {
     let controller = view.services.iter().find(|service| service.role == Role::Controller)?;
     let is_quorum = |it: &Waiting| matches!(it.reason, WaitReason::Quorum { role: Role::Controller, .. });
     let in_quorum = controller.quorum_role.is_some();
-    Some((controller.run?, in_quorum)).filter(|_| in_quorum || view.waiting_for.iter().any(is_quorum))
+    (in_quorum || view.waiting_for.iter().any(is_quorum)).then_some((controller.run?, in_quorum))
 }
 
 /// Returns whether a look has started. The two kinds are separate, so that a hung disk hides no other quorum.

@@ -122,7 +122,7 @@ impl ListenerStores<'_> {
         let for_own_clients = if self.listener.for_kafka_node { Harm::Connections } else { Harm::Unproven };
         let is_pinned = identity.is_pinned(trusted.unwrap_or_default());
         let host = self.listener.advertised.host.trim_matches(['[', ']']);
-        let host = Some(host).filter(|_| self.settings.checks_names() == Ok(true));
+        let host = (self.settings.checks_names() == Ok(true)).then_some(host);
         let trusted = trusted.filter(|trusted| !trusted.is_empty() || self.is_between_nodes());
         let trusted = trusted.map(|certificates| Trust { certificates, issuers: self.issuers });
         for problem in tls::problems(&identity, trusted, host, self.now) {

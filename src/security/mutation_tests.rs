@@ -40,7 +40,7 @@ const TARGETS: [Target; 11] = [
 
 fn store(bytes: &[u8]) -> bool {
     // With its password, the hash of a JKS store would reject every mutation before the parser sees it.
-    keystore::read(bytes, Some("changeit").filter(|_| bytes.first() != Some(&0xfe)), Some("changeit")).is_ok()
+    keystore::read(bytes, (bytes.first() != Some(&0xfe)).then_some("changeit"), Some("changeit")).is_ok()
 }
 
 fn certificate(bytes: &[u8]) -> bool {

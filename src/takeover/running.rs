@@ -124,7 +124,8 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     };
     // An exiting process loses its files in `/proc` one by one, the command line among the first. So discard the result
     // if the command line has changed.
-    Ok(Some(with_role(jvm, root)).filter(|_| command_line(&at("")).is_ok_and(|now| now == command)))
+    let process = with_role(jvm, root);
+    Ok(command_line(&at("")).is_ok_and(|now| now == command).then_some(process))
 }
 
 /// Completes the arguments of a JVM whose command line the kernel truncates before the main class. If the JVM seems to

@@ -18,7 +18,7 @@ use crate::files;
 use crate::process;
 use crate::task::{Installs, KAFKA, Task, seconds};
 pub use last_release::last_release;
-pub use rust::{own_rustc, rustc_for, rustc_of};
+pub use rust::{own_rustc, rustc_for};
 
 /// The Kafka and the Java that demo, tests and benchmarks run.
 #[derive(Debug)]

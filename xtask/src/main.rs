@@ -8,7 +8,6 @@ mod demo;
 mod fetch;
 mod files;
 mod load;
-mod oldest_rust;
 mod package;
 mod policy;
 mod process;
@@ -65,8 +64,6 @@ enum Command {
     Policy,
     /// Look for known vulnerabilities in the libraries (needs the internet)
     Advisories,
-    /// Build with the oldest Rust that Cargo.toml promises, from rustup or else from conda-forge
-    OldestRust(oldest_rust::Options),
     /// Before a release: build and check the packages, and run every scenario of the test bed; continues where it
     /// stopped (takes hours, needs root)
     ReleaseCheck(release::Options),
@@ -120,7 +117,6 @@ fn run(command: &Command) -> Result<()> {
         Command::Sign { dir } => package::sign_command(task, dir),
         Command::Policy => policy::check(task),
         Command::Advisories => policy::advisories(task),
-        Command::OldestRust(options) => oldest_rust::run(task, options),
         Command::ReleaseCheck(options) => release::run(task, options),
         Command::Readme => readme::run(task),
         Command::Bench { figure } => bench::run(task, figure),

@@ -179,10 +179,10 @@ fn password(session: SessionId) -> [u8; 16] {
     const MASK: u64 = (1 << 48) - 1;
     let mut seed = ((session.0 ^ SECRET).cast_unsigned() ^ MULTIPLIER) & MASK;
     let mut password = [0; 16];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut::<4>().0 {
         seed = seed.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         let bits = u32::try_from(seed >> 16).unwrap_or_default(); // 32 of 48 bits are left
-        word.copy_from_slice(&bits.to_le_bytes());
+        *word = bits.to_le_bytes();
     }
     password
 }

@@ -193,8 +193,8 @@ impl Import<'_> {
         let is_node_specific = [&text, &to_advertise]
             .into_iter()
             .any(|text| hosts(text).any(|host| !is_wildcard(host) && !host.contains('{')));
-        let to_advertise = Some(("advertised.listeners", to_advertise.as_str()))
-            .filter(|_| !by_name || property("advertised.listeners").is_some());
+        let to_advertise = (!by_name || property("advertised.listeners").is_some())
+            .then_some(("advertised.listeners", to_advertise.as_str()));
         for (key, text) in security_properties.chain([("listeners", text.as_str())]).chain(to_advertise) {
             self.set_nested(Role::Kafka, (key, property(key).unwrap_or(text)), text, me, is_node_specific);
         }
