@@ -21,10 +21,9 @@ impl Drop for Guard {
     }
 }
 
-/// `cargo test` builds the examples next to the tests.
+/// `cargo test` builds the examples next to the program.
 pub fn example(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("the test's own path");
-    let path = test.ancestors().nth(2).expect("target/debug").join("examples").join(name);
+    let path = std::path::Path::new(env!("CARGO_BIN_EXE_kafka-node")).with_file_name("examples").join(name);
     assert!(path.exists(), "{} is not built: cargo build --examples", path.display());
     path
 }

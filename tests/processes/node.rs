@@ -216,11 +216,6 @@ fn runs_below(pid: i32, dir: &Path) -> bool {
     String::from_utf8_lossy(&arguments).contains(&dir.display().to_string())
 }
 
-/// `cargo test` builds the examples next to the tests.
 fn fake_jvm() -> PathBuf {
-    let test = std::env::current_exe().expect("this test");
-    let profile = test.parent().and_then(Path::parent).expect("target/PROFILE/deps/run");
-    let path = profile.join("examples/fake-jvm");
-    assert!(path.exists(), "{} is not built: cargo build --example fake-jvm", path.display());
-    path
+    crate::guard::example("fake-jvm")
 }

@@ -257,8 +257,7 @@ struct NotifyChild {
 
 impl NotifyChild {
     fn start(environment: Vec<(String, String)>) -> NotifyChild {
-        let test = std::env::current_exe().expect("the test's own path");
-        let program = test.ancestors().nth(2).expect("target/debug").join("examples/notify-child");
+        let program = crate::guard::example("notify-child");
         let mut child = Command::new(&program)
             .env_clear()
             .envs(environment)

@@ -198,8 +198,7 @@ fn build(family: Family) -> Built {
 fn pages() -> &'static Path {
     static PAGES: OnceLock<TempDir> = OnceLock::new();
     let dir = PAGES.get_or_init(|| {
-        let test = std::env::current_exe().expect("this test's path");
-        let program = test.ancestors().nth(2).expect("target/debug").join("examples/pages");
+        let program = std::path::Path::new(env!("CARGO_BIN_EXE_kafka-node")).with_file_name("examples").join("pages");
         let dir = tempfile::tempdir().expect("a directory");
         let ran = Command::new(&program).arg(dir.path()).output();
         let ran = ran.unwrap_or_else(|error| panic!("{}: {error}: cargo build --examples", program.display()));

@@ -253,8 +253,7 @@ fn inside(systemd: &Systemd, keeper: &Spoken) -> Command {
 }
 
 fn child() -> PathBuf {
-    let test = std::env::current_exe().expect("the test's own path");
-    test.ancestors().nth(2).expect("target/debug").join("examples/journal-child")
+    std::path::Path::new(env!("CARGO_BIN_EXE_kafka-node")).with_file_name("examples").join("journal-child")
 }
 
 /// A child process that answers each line with a line, and exits at the end of stdin.

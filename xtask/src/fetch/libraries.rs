@@ -42,23 +42,10 @@ fn pinned(lock: &str) -> BTreeSet<&str> {
     packages.filter_map(|package| package.split('"').next()).collect()
 }
 
-/// What cargo has made of these packages, relative to `target`. Each compilation has a directory
-/// `.fingerprint/PACKAGE-HASH`, and its results have the same hash in their names.
+/// What cargo has made of these packages, relative to `target`.
 fn results(target: &Path, profile: &Path, packages: &BTreeSet<&str>) -> Vec<PathBuf> {
-    let mut hashes = BTreeSet::new();
-    for (package, hash) in entries(target, &profile.join(".fingerprint")).filter_map(|path| name_and_hash(&path)) {
-        if packages.contains(package.as_str()) {
-            hashes.insert(hash);
-        }
-    }
-    let all = [".fingerprint", "build", "deps"].into_iter().flat_map(|name| entries(target, &profile.join(name)));
-    all.filter(|path| name_and_hash(path).is_some_and(|(_, hash)| hashes.contains(&hash))).collect()
-}
-
-/// Reads `NAME-HASH` and `NAME-HASH.EXTENSION`.
-fn name_and_hash(path: &Path) -> Option<(String, String)> {
-    let (name, hash) = path.file_stem()?.to_str()?.rsplit_once('-')?;
-    Some((name.to_owned(), hash.to_owned()))
+    let all = packages.iter().map(|package| profile.join("build").join(package));
+    all.filter(|path| target.join(path).is_dir()).collect()
 }
 
 /// The entries of a directory in `target`, relative to `target`. A missing directory has none.
@@ -88,12 +75,15 @@ mod tests {
         let lock = "[[package]]\nname = \"kafka-node\"\nversion = \"1.0.0\"\n\n\
                     [[package]]\nname = \"kafka-protocol\"\nversion = \"1.0.0\"\nchecksum = \"0d1a\"\n";
         let libraries = [
-            "debug/.fingerprint/kafka-protocol-0a/lib",
-            "debug/.fingerprint/kafka-protocol-0b/run",
-            "debug/build/kafka-protocol-0b/output",
-            "debug/deps/libkafka_protocol-0a.rlib",
+            "debug/build/kafka-protocol/0a/fingerprint/lib",
+            "debug/build/kafka-protocol/0a/out/libkafka_protocol-0a.rlib",
+            "debug/build/kafka-protocol/0b/run/output",
         ];
-        let own = ["debug/.fingerprint/kafka-node-1a/test", "debug/deps/kafka-1a", "debug/kafka-node"];
+        let own = [
+            "debug/build/kafka-node/1a/fingerprint/test",
+            "debug/build/kafka-node/1a/out/kafka-1a",
+            "debug/kafka-node",
+        ];
         let (from, to) = (tempfile::tempdir()?, tempfile::tempdir()?);
         for file in libraries.iter().chain(&own) {
             files::append(from.path().join(file))?.set_modified(std::time::UNIX_EPOCH)?;

@@ -71,9 +71,9 @@ pub fn is_reminder(line: &[u8]) -> bool {
     line.starts_with(b"test ") && line.ends_with(b" has been running for over 60 seconds\n")
 }
 
-/// Reads `Running tests/NAME/main.rs (target/debug/deps/NAME-HASH)`.
+/// Reads `Running tests/NAME/main.rs (target/debug/build/PACKAGE/HASH/out/NAME-HASH)`.
 fn program_of(line: &str) -> Option<&str> {
-    let (_, file) = line.split_once("Running")?.1.strip_suffix(')')?.rsplit_once("/deps/")?;
+    let (_, file) = line.split_once("Running")?.1.strip_suffix(')')?.rsplit_once("/out/")?;
     Some(file.rsplit_once('-')?.0)
 }
 
@@ -91,13 +91,14 @@ fn duration(seconds: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    const OUTPUT: &str = "     Running unittests src/lib.rs (target/debug/deps/kafka_node-6ae92bed8aba7421)
+    const OUTPUT: &str =
+        "     Running unittests src/lib.rs (target/debug/build/kafka-node/6a/out/kafka_node-6ae92bed8aba7421)
 running 3 tests
 test a::quick ... ok <0.001s>
 test a::panics - should panic ... ok <2.000s>
 test a::fails ... FAILED <3.500s>
 test result: FAILED. 2 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 3.50s
-     Running tests/kafka/main.rs (/a-b/target/debug/deps/kafka-b59d9be352a9774e)
+     Running tests/kafka/main.rs (/a-b/target/debug/build/kafka-node/b5/out/kafka-b59d9be352a9774e)
 test b::waits has been running for over 60 seconds
 test b::waits ... ok <100.000s>
 test b::waits_not ... ok <50.000s>
