@@ -62,17 +62,23 @@ impl<T: Clone + Send + Sync + 'static> Saver<T> {
 
     /// Why the latest value is not in the file; `None` if it is.
     pub(super) fn unsaved(&self) -> Option<String> {
+        self.why_unsaved(self.wanted.borrow().0)
+    }
+
+    /// Waits at most `limit` until the write of the latest value has succeeded or failed. Returns why that value is not
+    /// in the file; one that is saved meanwhile is not waited for.
+    pub(super) async fn settle(&self, limit: Duration) -> Option<String> {
+        let (latest, mut written) = (self.wanted.borrow().0, self.written.clone());
+        let _ = timeout(limit, written.wait_for(|(number, _)| *number >= latest)).await;
+        self.why_unsaved(latest)
+    }
+
+    fn why_unsaved(&self, wanted: u64) -> Option<String> {
         let (number, result) = self.written.borrow().clone();
-        match number == self.wanted.borrow().0 {
+        match number >= wanted {
             true => result.err(),
             false => Some("the disk of [paths] state_dir has not completed the write".to_owned()),
         }
-    }
-
-    /// Waits at most `limit` until the write of the latest value has succeeded or failed.
-    pub(super) async fn settle(&self, limit: Duration) {
-        let (latest, mut written) = (self.wanted.borrow().0, self.written.clone());
-        let _ = timeout(limit, written.wait_for(|(number, _)| *number >= latest)).await;
     }
 }
 

@@ -77,8 +77,8 @@ impl WatchdogFiles {
     pub(super) fn answer_when_saved(&self, report: WatchdogReport, answer: oneshot::Sender<WatchdogReport>) {
         let file = self.switch_file.clone();
         tokio::spawn(async move {
-            file.settle(TALK_LIMIT).await;
-            let _ = answer.send(WatchdogReport { unsaved: file.unsaved(), ..report });
+            let unsaved = file.settle(TALK_LIMIT).await;
+            let _ = answer.send(WatchdogReport { unsaved, ..report });
         });
     }
 
