@@ -35,10 +35,6 @@ pub enum Means {
     /// The write-back of kafka-node with a period of 1 s
     #[value(name = "1s")]
     Child,
-    /// One syncfs(2) a second
-    Syncfs,
-    /// Kafka's timer: flush.ms=1000, checked every 250 ms
-    Timer,
     /// Kafka syncs each record: flush.messages=1
     Always,
 }
@@ -46,8 +42,7 @@ pub enum Means {
 impl Means {
     pub fn topic_setting(self) -> Option<(&'static str, u32)> {
         match self {
-            Means::Off | Means::Child | Means::Syncfs => None,
-            Means::Timer => Some(("flush.ms", 1000)),
+            Means::Off | Means::Child => None,
             Means::Always => Some(("flush.messages", 1)),
         }
     }
@@ -74,17 +69,7 @@ impl Broker {
         files::write(dir.join("conf.d/load.toml"), format!("{SETTINGS}kafka.log_dirs = [{log_dir:?}]\n"))?;
         let switch = dir.join("conf.d/write-back.toml");
         files::write(&switch, "disks.write_back = \"off\"\n")?;
-        // Kafka starts its timer only at its own start; here it finds nothing to do until the topic has `flush.ms`. The
-        // interval comes from a provider, because a number in this property would switch kafka-node's write-back off.
-        let timer = dir.join("timer.properties");
-        files::write(&timer, "interval=250\n")?;
-        let properties = [
-            ("config.providers", "file"),
-            ("config.providers.file.class", "org.apache.kafka.common.config.provider.FileConfigProvider"),
-            ("log.flush.scheduler.interval.ms", &format!("${{file:{}:interval}}", timer.display())),
-            ("log.flush.interval.ms", &i64::MAX.to_string()),
-            ("broker.session.timeout.ms", "120000"),
-        ];
+        let properties = [("broker.session.timeout.ms", "120000")];
         let spec = ClusterSpec { addresses, heaps: (heap, heap), properties: &properties, more: "" };
         Ok(Self { cluster: Cluster::start(dir, binary, server, &spec)?, switch, jvm: None })
     }

@@ -39,7 +39,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', default_value = "fast,slow")]
     disks: Vec<Speed>,
     /// The means that are compared with `off`, which always runs
-    #[arg(long, value_delimiter = ',', default_value = "1s,syncfs,timer,always")]
+    #[arg(long, value_delimiter = ',', default_value = "1s,always")]
     means: Vec<Means>,
     /// The figures, each of which has a window of its own
     #[arg(long, value_delimiter = ',', default_value = "latency,throughput")]
@@ -168,11 +168,10 @@ impl Bench<'_> {
         let throttle = if speed == Speed::Slow { Some(drive.throttle()?) } else { None };
         let (begun, writes) = (Instant::now(), drive.writes()?);
 
-        let period = if means == Means::Syncfs { Duration::from_secs(1) } else { LINUX_WRITE_BACK };
-        let (mut due, mut synced) = (begun + period / 2, Ok(()));
+        let (mut due, mut synced) = (begun + LINUX_WRITE_BACK / 2, Ok(()));
         let sync = || {
             if Instant::now() >= due && synced.is_ok() {
-                due = Instant::now() + period;
+                due = Instant::now() + LINUX_WRITE_BACK;
                 synced = drive.disk.sync();
             }
         };
