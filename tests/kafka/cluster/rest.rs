@@ -1,4 +1,4 @@
-//! What three KRaft supervisors at rest do in the shared topics, and when a node of kafka-node 0.3.0 appears.
+//! What three KRaft supervisors at rest do in the shared topics.
 
 use std::collections::BTreeSet;
 use std::fs;

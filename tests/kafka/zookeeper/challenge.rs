@@ -51,7 +51,7 @@ async fn a_living_supervisor_answers_each_challenge_until_it_closes_its_session(
     let challenger = room.session();
     assert_eq!(challenger.challenge(&node(), LIMIT).await, ChallengeOutcome::Absent);
     let supervisor = present(room.session()).await;
-    assert_eq!(challenger.challenge(&node(), LIMIT).await, ChallengeOutcome::Unsupported, "as with 0.2.0");
+    assert_eq!(challenger.challenge(&node(), LIMIT).await, ChallengeOutcome::Unsupported, "it has only just started");
     take_challenges(&room, &supervisor).await;
     for _ in 0..3 {
         expect_answer(&challenger).await;

@@ -1,4 +1,4 @@
-//! A node of release 0.1.0 in the same cluster. Its znodes are written here exactly as that release writes them.
+//! The znodes of the token, the stop order and the lock. Another release reads and writes them, so the test does that by hand.
 
 use kafka_node::apply::document::ApplyDoc;
 use kafka_node::cluster::documents::identity::NodeIdentity;
@@ -24,7 +24,7 @@ async fn exchange(room: &Room, me: &NodeIdentity) -> SharedState {
     state
 }
 
-/// The last step in which release 0.1.0 acquires the token: on the version of [`HOME`] that it read.
+/// The last step in which another release acquires the token: on the version of [`HOME`] that it read.
 async fn take_token(client: &Client, home: i32) -> bool {
     let mut taking = client.new_multi_writer();
     taking.add_set_data(HOME, b"", Some(home)).expect("a path");
@@ -42,7 +42,7 @@ async fn the_restart_token_has_one_holder_across_releases() {
     assert_eq!(new.take_token(&node, "it hangs", LIMIT).await, TokenOutcome::Taken("kafkanode1".to_owned()));
     old.delete(TOKEN, None).await.expect("a release");
 
-    // Release 0.1.0 has read that there is no token. Before it writes, the new node acquires the token and releases it.
+    // The other release has read that there is no token. Before it writes, the new node acquires the token and releases it.
     let home = room.stat(HOME).await.expect("the parent").version;
     assert_eq!(new.take_token(&node, "it hangs", LIMIT).await, TokenOutcome::Held);
     let (data, stat) = old.get_data(TOKEN).await.expect("the token");
@@ -66,7 +66,7 @@ async fn an_order_to_stop_all_nodes_has_the_same_number_on_every_release() {
     let order: serde_json::Value = serde_json::from_slice(&data).expect("JSON");
     assert_eq!((&order["v"], &order["by"], &order["because"]), (&1.into(), &"ops".into(), &"rack moves".into()));
 
-    // Release 0.1.0 replaces the order, and withdraws it.
+    // The other release replaces the order, and withdraws it.
     let mut ordering = old.new_multi_writer();
     ordering.add_delete(CLUSTER_STOP, Some(stat.version)).expect("a path");
     let line = br#"{"because":"a test","by":"ada","since":"2026-01-01T02:00:00Z","v":1}"#;
