@@ -44,12 +44,12 @@ fn row(name: &str, node: &NodeResources<'_>, colours: Colours) -> Row {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{NodeFacts, ResourceUse, Shortage};
+    use crate::model::{Code, NodeFacts, ResourceUse, Shortage};
 
     #[test]
     fn the_sick_figure_is_marked_without_colours() {
         let usage = ResourceUse { disk_write_micros: Some(1_900_000), cpu_percent: Some(7), ..ResourceUse::default() };
-        let shortages = vec![Shortage::new(Shortage::DISK_SLOW, "", "")];
+        let shortages = vec![Shortage::new(Code::DiskSlow, "", "")];
         let facts = NodeFacts { resources: Some(usage), shortages, ..NodeFacts::default() };
         let row = row("a", &NodeResources::published(&facts, "1970-01-01T00:00:50Z"), Colours::Off);
         assert_eq!(row.len(), heads().len());

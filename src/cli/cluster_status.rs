@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::assessment::{self, Assessment, NodeState, Subject, Warning, assess, shortages};
+use crate::assessment::{Assessment, NodeState, Subject, Warning, assess, shortages};
 use crate::cluster::documents::fingerprint::is_same_configuration;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::CLUSTER_TIMEOUT;
@@ -17,7 +17,7 @@ use crate::diagnosis::cluster::{ClusterStatus, UNREAD, read_as, state};
 use crate::diagnosis::standstill::{self, Scope};
 use crate::diagnosis::supervision;
 use crate::machine::background::spawn_blocking;
-use crate::model::{NodeFacts, Role, Span};
+use crate::model::{Code, NodeFacts, Role, Span};
 use crate::report::ask;
 
 use super::common::{Row, table, with_store};
@@ -35,14 +35,15 @@ const PLAIN_COLUMNS: usize = 5;
 /// A longer reason for a node's state stands below the table.
 const LONGEST_IN_TABLE: usize = 70;
 /// What has a line or a column of its own.
-const SHOWN_ELSEWHERE: [&str; 7] = [
-    "configurations-differ",
-    "document-damaged",
-    "lock-held",
-    "not-taken-over",
-    "power-down",
-    "resume-awaited",
-    "watchdog-off",
+const SHOWN_ELSEWHERE: [Code; 8] = [
+    Code::ClusterStop,
+    Code::ConfigurationsDiffer,
+    Code::DocumentDamaged,
+    Code::LockHeld,
+    Code::NotTakenOver,
+    Code::ResumeAwaited,
+    Code::Unread,
+    Code::WatchdogOff,
 ];
 /// A supervisor that hangs must not delay the view of the others.
 const OWN_REPORT_LIMIT: Duration = Duration::from_secs(1);
@@ -190,8 +191,8 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
 fn warning_lines(assessment: &Assessment) -> String {
     let is_missing = |it: &&Warning| match it.subject {
         Subject::State => !fits_into_table(it),
-        Subject::Partitions => it.code == assessment::OFFLINE,
-        Subject::Other => it.code != assessment::UNREAD && !SHOWN_ELSEWHERE.contains(&it.code.as_str()),
+        Subject::Partitions => it.code == Code::Offline,
+        Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code),
     };
     let mut text = String::new();
     for (it, help) in Assessment::with_help(&Vec::from_iter(assessment.warnings.iter().filter(is_missing))) {

@@ -13,7 +13,7 @@ use crate::assessment::{Level, Warning, shortages};
 use crate::diagnosis::Obstacle;
 use crate::machine::clock::from_rfc3339;
 use crate::model::ChangeSeen;
-use crate::model::{Role, Span, systemd_span};
+use crate::model::{Code, Role, Span, systemd_span};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
@@ -169,8 +169,8 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
         let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report, colours), "  "));
     }
     let assessment = report.assessment.clone().unwrap_or_else(|| report.assess_alone());
-    let is_a_wait = |it: &Warning| report.waiting_for.iter().any(|wait| wait.code == it.code);
-    let is_missing = |it: &&Warning| !is_a_wait(it) && it.code != "node-unwell" && it.level >= Level::Warning;
+    let is_a_wait = |it: &Warning| report.waiting_for.iter().any(|wait| wait.code == it.code.as_str());
+    let is_missing = |it: &&Warning| !is_a_wait(it) && it.code != Code::NodeUnwell && it.level >= Level::Warning;
     let warnings = Vec::from_iter(assessment.warnings.iter().filter(is_missing));
     if !warnings.is_empty() {
         let _ = write!(text, "\nwarnings\n{}", table(&why::rows(&warnings, &node.name, colours), "  "));

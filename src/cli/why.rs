@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::assessment::shortages::{self, NodeShortage};
-use crate::assessment::{Assessment, Level, Observation, UNREAD, Warning, assess};
+use crate::assessment::{Assessment, Level, Observation, Warning, assess};
 use crate::checks::{Finding, Weight, stray_partitions};
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::safety::plain::Supervision;
@@ -18,7 +18,7 @@ use crate::diagnosis::standstill::{self, Scope};
 use crate::diagnosis::{self, addresses, supervision};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
-use crate::model::Shortage;
+use crate::model::{Code, Shortage};
 use crate::report::status::StatusReport;
 
 use super::common::{Row, table};
@@ -95,7 +95,7 @@ impl<'a> Answer<'a> {
                 // A large or busy cluster takes longer than `why` waits. This node's own count then takes the place of
                 // the read.
                 if others.unread.is_none() && others.seen.partitions.is_some() {
-                    others.seen.warnings.retain(|it| it.code != UNREAD);
+                    others.seen.warnings.retain(|it| it.code != Code::Unread);
                 }
                 others
             }
@@ -105,7 +105,7 @@ impl<'a> Answer<'a> {
         seen.warnings.extend(findings.iter().map(warning_of));
         // A node that is not ready has reasons of its own, which also explain a failed read.
         if let Some(unknown) = unread.as_deref().map(others_unknown).filter(|_| report.node.ready) {
-            if seen.warnings.iter().all(|it| it.code != UNREAD) {
+            if seen.warnings.iter().all(|it| it.code != Code::Unread) {
                 seen.warnings.push(warning_of(&unknown));
             }
             findings.push(unknown);
@@ -160,7 +160,7 @@ pub(super) fn rows(warnings: &[&Warning], own: &str, colours: Colours) -> Vec<Ro
     let mut rows = Vec::new();
     for (it, help) in Assessment::with_help(warnings) {
         let place = it.service.clone().filter(|_| it.nodes == [own]).unwrap_or_else(|| it.place());
-        rows.push(vec![format!("{place}:"), coded(&colours.code(&it.code), &it.text)]);
+        rows.push(vec![format!("{place}:"), coded(&colours.code(it.code.as_str()), &it.text)]);
         rows.extend(help.map(|help| vec![String::new(), format!("help: {help}")]));
     }
     rows
@@ -173,7 +173,7 @@ pub(super) fn warning_of(finding: &Finding) -> Warning {
         Weight::Warn => Level::Warning,
         Weight::Advise | Weight::Note => Level::Note,
     };
-    Warning::new(level, finding.code, &finding.text, &finding.remedy)
+    Warning::new(level, finding.code.into(), &finding.text, &finding.remedy)
 }
 
 /// Blocks for a little more than `limit`.
@@ -205,7 +205,7 @@ fn standstills(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
 fn recover_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
     report.waiting_for.iter().find(|waiting| waiting.code == "quorum")?;
     // With a slow disk, only this node's member may have left the quorum.
-    if report.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW) {
+    if report.shortages.iter().any(|it| it.code == Code::DiskSlow) {
         return None;
     }
     super::recover::hint(as_running(node.config.as_ref()?))
@@ -226,7 +226,7 @@ fn read_limit(report: &StatusReport) -> Option<Duration> {
 fn published_shortages(online: &OnlineNode) -> Vec<Shortage> {
     let absence = online.facts.taken_out.as_ref().map(|path| {
         let text = format!("the broker was stopped, because the slow disk of {path} made the others wait");
-        Shortage::new("taken-out", text + &online.as_of(), "run kafka-node why on that node")
+        Shortage::new(Code::TakenOut, text + &online.as_of(), "run kafka-node why on that node")
     });
     online.dated_shortages().into_iter().chain(absence).collect()
 }

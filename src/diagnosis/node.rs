@@ -36,7 +36,7 @@ use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
 use crate::membership::had_replicas;
 use crate::membership::voters::in_metadata_log;
-use crate::model::{NodeName, Role, Shortage, Version, WaitReason};
+use crate::model::{Code, NodeName, Role, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::preflight::{self, Examiner, Occasion};
@@ -112,9 +112,9 @@ fn restart_findings(report: &StatusReport, config: &Config) -> Vec<Finding> {
     let weight = if report.node.config == config.fingerprint { Weight::Refuse } else { Weight::Warn };
     let gone = Guard::ProgramsGone.code();
     let held = report.waiting_for.iter().filter(|it| it.code == gone);
-    let warned = report.shortages.iter().filter(|it| it.code == Shortage::RESTART_FAILS);
+    let warned = report.shortages.iter().filter(|it| it.code == Code::RestartFails);
     let held = held.map(|it| Finding::new(weight, gone, &it.text, ""));
-    held.chain(warned.map(|it| Finding::new(weight, Shortage::RESTART_FAILS, &it.text, &it.remedy))).collect()
+    held.chain(warned.map(|it| Finding::new(weight, Code::RestartFails.as_str(), &it.text, &it.remedy))).collect()
 }
 
 /// The warning about a secured cluster whose znodes are not all protected.

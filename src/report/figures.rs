@@ -20,7 +20,7 @@ use crate::jvm::hsperf;
 use crate::machine::background::spawn_blocking;
 use crate::machine::capacity::Capacity;
 use crate::machine::process_counters::Stat;
-use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, UpgradeSeen, free_percent};
+use crate::model::{ChangeSeen, DiskUse, Partitions, ResourceUse, SafetyMessage, Shortage, UpgradeSeen, free_percent};
 use crate::write_back::risk::WriteBackFigures;
 
 /// How long an answer waits for the measurement.
@@ -164,14 +164,7 @@ pub struct CertificateFigures {
     pub problem: Option<String>,
     /// That finding, or the one about an end within 30 days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<CertificateWarning>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CertificateWarning {
-    pub code: String,
-    pub text: String,
-    pub remedy: String,
+    pub warning: Option<Shortage>,
 }
 
 /// How long one service took to respond to probes.

@@ -76,7 +76,7 @@ pub static METRICS: [Metric; 72] = [
     gauge("kafka_node_warning", "1 for each code that makes that level worse than good", |report| {
         let warnings = report.assessment.iter().flat_map(|it| &it.warnings).filter(|it| it.level > Level::Note);
         let series =
-            BTreeSet::from_iter(warnings.map(|it| labels(&[("code", &it.code), ("level", it.level.as_str())])));
+            BTreeSet::from_iter(warnings.map(|it| labels(&[("code", it.code.as_str()), ("level", it.level.as_str())])));
         series.into_iter().map(|labels| (labels, 1.0)).collect()
     }),
     gauge("kafka_node_service_up", "1 if the service is in a quorum or, for Kafka, registered", |report| {
@@ -544,7 +544,7 @@ mod tests {
     #[test]
     fn two_disks_that_fill_are_one_series_of_shortages() {
         let mut report = report("x");
-        report.shortages = vec![crate::model::Shortage::new("disk-fills", "", ""); 2];
+        report.shortages = vec![crate::model::Shortage::new("disk-fills".into(), "", ""); 2];
         let paths = vec!["/a".to_owned(), "/b".to_owned()];
         report.figures.space =
             vec![DiskUse { paths, seconds_left: Some(90), reserve: Reserve::Released(7), ..DiskUse::default() }];

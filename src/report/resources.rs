@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{NodeFacts, ResourceUse, Shortage, Span, per_second, since_1970};
+use crate::model::{Code, NodeFacts, ResourceUse, Shortage, Span, per_second, since_1970};
 
 use super::status::StatusReport;
 
@@ -20,7 +20,7 @@ pub(crate) struct Figure {
     pub unit: Unit,
     pub read: fn(&ResourceUse) -> Option<u64>,
     /// The codes of the shortages that mark it.
-    codes: &'static [&'static str],
+    codes: &'static [Code],
     /// The text for a sample without it.
     absent: &'static str,
 }
@@ -37,25 +37,25 @@ pub(crate) const FIGURES: [Figure; 10] =
     [NETWORK_IN, NETWORK_OUT, DISK_READ, DISK_WRITTEN, DISK_LATENCY, DISK_WAIT, CPU, HEAP, PAUSES, DISK_FREE];
 
 pub(super) const NETWORK_IN: Figure =
-    Figure::new("Network in", Unit::BytesPerSecond, &[Shortage::PACKET_LOSS], |it| it.network_in);
+    Figure::new("Network in", Unit::BytesPerSecond, &[Code::PacketLoss], |it| it.network_in);
 pub(super) const NETWORK_OUT: Figure =
-    Figure::new("Network out", Unit::BytesPerSecond, &[Shortage::PACKET_LOSS], |it| it.network_out);
+    Figure::new("Network out", Unit::BytesPerSecond, &[Code::PacketLoss], |it| it.network_out);
 pub(super) const DISK_READ: Figure = Figure::new("Disk reads", Unit::BytesPerSecond, &[], |it| it.disk_read);
 pub(super) const DISK_WRITTEN: Figure = Figure::new("Disk writes", Unit::BytesPerSecond, &[], |it| it.disk_written);
 pub(super) const DISK_LATENCY: Figure =
-    Figure::new("Disk latency", Unit::Micros, &[Shortage::DISK_SLOW], |it| it.disk_write_micros);
+    Figure::new("Disk latency", Unit::Micros, &[Code::DiskSlow], |it| it.disk_write_micros);
 const DISK_WAIT: Figure = Figure {
     absent: "-",
-    ..Figure::new("Disk wait", Unit::Percent, &[Shortage::DISK_SLOW], |it| it.disk_wait_percent.map(u64::from))
+    ..Figure::new("Disk wait", Unit::Percent, &[Code::DiskSlow], |it| it.disk_wait_percent.map(u64::from))
 };
 pub(super) const CPU: Figure =
-    Figure::new("CPU", Unit::Percent, &[Shortage::CPU_STARVED], |it| it.cpu_percent.map(u64::from));
+    Figure::new("CPU", Unit::Percent, &[Code::CpuStarved], |it| it.cpu_percent.map(u64::from));
 pub(super) const HEAP: Figure =
-    Figure::new("Heap", Unit::Percent, &[Shortage::HEAP_FULL], |it| it.heap_percent.map(u64::from));
+    Figure::new("Heap", Unit::Percent, &[Code::HeapFull], |it| it.heap_percent.map(u64::from));
 pub(super) const PAUSES: Figure =
-    Figure::new("GC pauses", Unit::Percent, &[Shortage::LONG_COLLECTIONS], |it| it.paused_percent.map(u64::from));
+    Figure::new("GC pauses", Unit::Percent, &[Code::LongCollections], |it| it.paused_percent.map(u64::from));
 pub(super) const DISK_FREE: Figure =
-    Figure::new("Disk free", Unit::Percent, &[Shortage::DISK_FILLS, Shortage::DISK_FULL], |it| {
+    Figure::new("Disk free", Unit::Percent, &[Code::DiskFills, Code::DiskFull], |it| {
         it.disk_free_percent.map(u64::from)
     });
 
@@ -63,7 +63,7 @@ impl Figure {
     const fn new(
         label: &'static str,
         unit: Unit,
-        codes: &'static [&'static str],
+        codes: &'static [Code],
         read: fn(&ResourceUse) -> Option<u64>,
     ) -> Figure {
         Figure { label, unit, read, codes, absent: UNKNOWN }
@@ -125,8 +125,9 @@ impl<'a> NodeResources<'a> {
 
     /// The codes that explain the marks, and the slowdowns without a figure. No text of another node is returned.
     pub(crate) fn codes(&self) -> Vec<&'static str> {
-        let marking = FIGURES.iter().flat_map(|figure| figure.codes).copied();
-        let mut codes: Vec<_> = marking.chain(Shortage::SLOWDOWNS).filter(|code| self.has(code)).collect();
+        let marking = FIGURES.iter().flat_map(|figure| figure.codes);
+        let mut codes: Vec<_> =
+            marking.chain(&Code::SLOWDOWNS).filter(|code| self.has(code)).map(Code::as_str).collect();
         codes.sort_unstable();
         codes.dedup();
         codes
@@ -151,7 +152,7 @@ impl<'a> NodeResources<'a> {
         (at <= now + RECENT).then(|| now.saturating_sub(at))
     }
 
-    fn has(&self, code: &str) -> bool {
-        self.shortages.iter().any(|it| it.code == code)
+    fn has(&self, code: &Code) -> bool {
+        self.shortages.iter().any(|it| it.code == *code)
     }
 }

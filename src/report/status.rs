@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::assessment::{Assessment, FAULTS};
+use crate::assessment::Assessment;
 use crate::logs::Trouble;
-use crate::model::{BrokerReadiness, Moment, Notice, Priority, Role, Shortage};
+use crate::model::{BrokerReadiness, Code, Moment, Notice, Priority, Role, Shortage};
 use crate::supervisor::{NodeView, ServiceView};
 
 use super::actions::ActionReport;
@@ -222,7 +222,7 @@ impl StatusReport {
         for waiting in &mut self.waiting_for {
             let symptom = match waiting.code.as_str() {
                 "controller-silent" | "zookeeper-silent" => &waiting.text,
-                "quorum" if code == Shortage::DISK_SLOW => &waiting.text,
+                "quorum" if code == Code::DiskSlow => &waiting.text,
                 "in-sync-unread" => "it is unknown whether the broker is in sync",
                 _ => continue,
             };
@@ -236,7 +236,7 @@ impl StatusReport {
     /// Unlike `ready`, this does not depend on `[readiness] level`.
     pub(crate) fn is_healthy(&self) -> bool {
         let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
-        let has_fault = self.waiting_for.iter().any(|it| FAULTS.contains(&it.code.as_str()));
+        let has_fault = self.waiting_for.iter().any(|it| Code::from(it.code.as_str()).is_fault());
         self.node.ready && self.services.kafka.as_ref().is_none_or(is_in_sync) && !has_fault
     }
 

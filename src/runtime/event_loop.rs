@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kafka_node_core::node::{Input, Node, Now, Output, Past, Reading};
+use kafka_node_core::node::{Input, JobKind, Node, Now, Output, Past, Reading};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep_until, timeout};
 
@@ -26,7 +26,7 @@ use crate::jvm::{remove_stale_pipes, started};
 use crate::machine::background::{Blocking, spawn_blocking};
 use crate::machine::clock::Clock;
 use crate::machine::node_lock::{StartError, unmark_stop};
-use crate::model::{Priority, Rng, RollVerb, RunId, SafetyOutcome, SharedOutcome, StopCause};
+use crate::model::{Priority, Rng, RollVerb, RunId, SafetyOutcome, SharedOutcome, Shortage, StopCause};
 use crate::plan::Plan;
 use crate::report::ask::ControlRequest;
 use crate::report::figures::Measure;
@@ -41,9 +41,7 @@ use super::jobs::{JobResult, Jobs, Kind};
 use super::old_port::OldPortWatch;
 use super::probes::Probes;
 use super::reporter::Reporter;
-use super::restart_watch::RestartWatch;
 use super::safety_metric::SafetyMetric;
-use super::secrets;
 use super::signal::SignalRequest;
 use super::systemd;
 use super::voters::VoterFaults;
@@ -112,7 +110,8 @@ pub(super) struct EventLoop {
     is_status_outdated: bool,
     measure: Measure,
     facts: Facts,
-    restart: RestartWatch,
+    /// The request for the status that waits for a look at the files of the JVMs.
+    awaits_look: Option<oneshot::Sender<Vec<Shortage>>>,
     voters: VoterFaults,
     old_port: Option<OldPortWatch>,
     safety: SafetyMetric,
@@ -197,6 +196,7 @@ impl EventLoop {
             events: [watchdog.recall()].into_iter().chain(settings.events()).collect(),
             runs_only_voter,
             has_outdated_controller: controller_is_of_earlier_phase(&plan),
+            lacks_secret: plan.config.require_secrets().is_err(),
         };
         let policy = Policy { renews_for, ..adopted.policy(first_run) };
         let node = Node::new(&adopted.plan.config, policy, past, now(reporter.clock), rng);
@@ -208,7 +208,6 @@ impl EventLoop {
             first_run.to_string(),
         );
         probes.follow(adopted.plan);
-        tokio::spawn(secrets::reload_on_arrival(Arc::clone(&plan)));
         Ok(EventLoop {
             old_port: OldPortWatch::new(&plan.config, Arc::clone(&children.acceptor), reporter.journal.clone()),
             plan,
@@ -228,7 +227,7 @@ impl EventLoop {
             is_status_outdated: false,
             measure: Measure::default(),
             facts: Facts::default(),
-            restart: RestartWatch::default(),
+            awaits_look: None,
             voters: VoterFaults::default(),
             safety: SafetyMetric::default(),
             had_replicas: false,
@@ -339,7 +338,6 @@ impl EventLoop {
         match result {
             JobResult::Node(reading) => self.pass(Input::Reading(reading)),
             JobResult::Facts(measured) => self.facts.note(measured),
-            JobResult::Restart(look) => self.restart.note(look, self.node.shortages(self.reporter.clock.now())),
             JobResult::Voters(look) => self.voters.note(look),
             JobResult::SafetyMetric(figures) => self.safety.note(figures),
             JobResult::OldPort(look) => {
@@ -347,7 +345,12 @@ impl EventLoop {
                     watch.note(look);
                 }
             }
-            JobResult::Ended(Kind::Node(kind)) => self.pass(Input::Ended(kind)),
+            JobResult::Ended(Kind::Node(kind)) => {
+                self.pass(Input::Ended(kind));
+                if let Some(request) = self.awaits_look.take_if(|_| kind == JobKind::StartFiles) {
+                    let _ = request.send(self.node.shortages(self.reporter.clock.now()));
+                }
+            }
             JobResult::Ended(_) => {} // the other watches ask `Jobs::is_running`
         }
     }

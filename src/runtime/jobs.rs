@@ -19,14 +19,13 @@ use crate::logs::lock;
 use crate::machine::background::{Boxed, Worker};
 use crate::report::figures::SafetyFigures;
 
-use super::{facts, old_port, restart_watch, voters};
+use super::{facts, old_port, voters};
 
 /// Jobs of one kind run one after the other. All but those of the `Node` only describe the node for people.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Node(JobKind),
     Facts,
-    Restart,
     StoredVoters,
     OtherQuorums,
     SafetyMetric,
@@ -36,7 +35,6 @@ pub(super) enum Kind {
 pub(super) enum JobResult {
     Node(Reading),
     Facts(facts::Measured),
-    Restart(restart_watch::Look),
     Voters(voters::Look),
     SafetyMetric(SafetyFigures),
     OldPort(old_port::Look),

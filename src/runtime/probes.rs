@@ -43,7 +43,6 @@ use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::before_start::{Guards, Preflight};
-use super::certificates::WatchedCertificates;
 use super::child::Child;
 use super::directories::FailedDirectories;
 use super::disks;
@@ -93,7 +92,6 @@ pub struct Probes {
     awaited_turn: Arc<Lock<Option<Instant>>>,
     last_holder: Arc<Lock<LastHolder>>,
     pub directories: FailedDirectories,
-    pub certificates: WatchedCertificates,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
     tasks: JoinSet<Event>,
     in_progress: HashMap<Kind, AbortHandle>,
@@ -135,7 +133,6 @@ impl Probes {
             questions: QuestionWatch::default(),
             child,
             directories: FailedDirectories::new(Arc::clone(&plan), journal.clone()),
-            certificates: WatchedCertificates::new(Arc::clone(&plan), journal.clone()),
             journal,
             connections: None,
             members: HashMap::new(),
@@ -171,7 +168,7 @@ impl Probes {
         }
         (self.other_voters, self.to_zookeeper, self.machines) = (new.other_voters, new.to_zookeeper, new.machines);
         (self.controllers, self.new_controllers) = (new.controllers, new.new_controllers);
-        (self.plan, self.certificates, self.topic) = (new.plan, new.certificates, new.topic);
+        (self.plan, self.topic) = (new.plan, new.topic);
         self.questions = new.questions;
     }
 

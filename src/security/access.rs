@@ -18,7 +18,7 @@ use super::jaas::{self, JaasFile};
 use super::keystore::KeystoreError;
 
 /// Why kafka-node gets no access to a broker that accepts connections.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Error)]
 pub enum AccessError {
     #[error("{0}")]
     Settings(String),

@@ -21,7 +21,7 @@ use super::{keystore_cache, tls};
 const LAST_ASCII_JAVA: u32 = 21;
 
 /// What a problem does to Kafka, from the least to the worst.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Harm {
     /// Kafka may work.
     #[default]

@@ -8,7 +8,7 @@ use std::fs;
 use kafka_node::checks::{Guard, Override, Proof};
 use kafka_node::cli::Exit;
 use kafka_node::logs::signatures;
-use kafka_node::model::ObjectionCode;
+use kafka_node::model::{Code, ObjectionCode};
 use serde::Deserialize;
 
 use crate::codes_in_source::{codes_of, constant};
@@ -102,6 +102,17 @@ fn every_code_has_one_row_and_no_other_has() {
 }
 
 #[test]
+fn every_code_that_chooses_a_level_occurs_and_keeps_its_text_in_json() {
+    let occurring = &of_program(Group::Node) | &of_program(Group::Safety);
+    assert!(Code::NAMED.iter().all(|code| occurring.contains(code.as_str())), "{occurring:?}");
+    for code in Code::NAMED.iter().chain([&Code::Other("of-the-next-release".to_owned())]) {
+        let json = serde_json::to_value(code).expect("JSON");
+        assert_eq!(json, code.as_str());
+        assert_eq!(serde_json::from_value::<Code>(json).ok().as_ref(), Some(code));
+    }
+}
+
+#[test]
 fn the_row_of_a_kind_of_history_names_its_causes() {
     let page = Page::read();
     let causes: Vec<(&str, &str)> = entries_of_history().filter_map(|(kind, cause)| Some((kind, cause?))).collect();
@@ -155,8 +166,9 @@ fn of_program(group: Group) -> BTreeSet<String> {
         Group::Node => {
             let mut codes = model(include_str!("../../core/src/model/reason.rs"), &["WaitReason"]);
             codes.extend(of_check());
-            let shortages = include_str!("../../core/src/model/shortage.rs").split(": &str = \"").skip(1);
-            codes.extend(shortages.filter_map(|rest| rest.split('"').next()).map(str::to_owned));
+            let shortages = include_str!("../../core/src/model/code.rs").split("// Shortages.").nth(1).expect("a list");
+            let lines = shortages.lines().take_while(|line| !line.contains("// Reasons to wait."));
+            codes.extend(lines.filter_map(|line| line.split('"').nth(1)).map(str::to_owned));
             codes.extend(model(include_str!("../../core/src/model/loss.rs"), &["LossKind"]));
             codes.extend(signatures().chain([&kafka_node::logs::REPEATED]).map(|signature| signature.code.to_owned()));
             codes

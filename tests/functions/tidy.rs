@@ -220,6 +220,7 @@ const RULES: &[Rule] = &[
     ("pure files are pure", pure_files_are_pure),
     ("a file that claims effects has some", effects_exist),
     ("tests never sleep", tests_never_sleep),
+    ("only readers of stored data name an old release", only_readers_name_an_old_release),
 ];
 
 fn every_file_says_what_it_owns(source: &Source) -> Complaints {
@@ -302,6 +303,42 @@ fn tests_never_sleep(source: &Source) -> Complaints {
     sleeps.map(|(n, line)| format!("{n}: `{}`: wait for a fact instead", line.trim())).collect()
 }
 
+/// The releases before the last one, beside which no node runs.
+const OLD_RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+
+/// The files that read what those have left: documents, files, backups, and JVMs that still run.
+const READERS: &[&str] = &[
+    "core/src/apply/document.rs",
+    "core/src/cluster/documents/roll.rs",
+    "core/src/config/node_logins.rs",
+    "core/src/config/passwords.rs",
+    "core/src/config/secret_files.rs",
+    "core/src/membership/moves/decision/choosing.rs",
+    "core/src/plan/diff.rs",
+    "core/src/plan/features.rs",
+    "core/src/recover/rebuild.rs",
+    "core/src/upgrade/stages/features.rs",
+    "src/jvm/former.rs",
+    "src/jvm/inputs.rs",
+    "src/machine/chosen_logins.rs",
+    "src/machine/host.rs",
+    "src/security/bundles/mod.rs",
+];
+
+fn only_readers_name_an_old_release(source: &Source) -> Complaints {
+    let product = source.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
+    let is_named = |line: &str| {
+        let mut numbers = line.split(|c: char| !c.is_ascii_digit() && c != '.');
+        numbers.any(|number| OLD_RELEASES.contains(&number.trim_end_matches('.')))
+    };
+    let found = product.lines().position(is_named);
+    match (found, READERS.contains(&source.path.as_str())) {
+        (Some(index), false) => vec![format!("{}: names a release beside which no node runs", index + 1)],
+        (None, true) => vec!["1: is in READERS, but names no old release".to_owned()],
+        (Some(_), true) | (None, false) => vec![],
+    }
+}
+
 fn sources(folder: &str) -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut folders = vec![root.join(folder)];
@@ -349,7 +386,7 @@ fn core_has_no_library_with_effects_and_the_simulation_has_only_core() {
         Vec::from_iter(manifest["dependencies"].as_table().expect("a table").keys().cloned())
     };
     let of_core = dependencies(include_str!("../../core/Cargo.toml"));
-    assert_eq!(of_core, ["adler2", "base64", "crc32c", "serde", "serde_json", "thiserror", "toml"]);
+    assert_eq!(of_core, ["adler2", "base64", "crc32c", "serde", "serde_json", "thiserror", "time", "toml"]);
     assert_eq!(dependencies(include_str!("../sim/Cargo.toml")), ["kafka-node-core"]);
 }
 
@@ -359,6 +396,16 @@ fn check(judge: fn(&Source) -> Complaints, path: &str, bad: &str, good: &str) {
     assert!(!judge(&Source::new(path, bad)).is_empty(), "not caught in {path}: {bad}");
     let complaints = judge(&Source::new(path, good));
     assert!(complaints.is_empty(), "wrongly caught in {path}: {good}: {complaints:?}");
+}
+
+#[test]
+fn a_branch_for_an_old_release_is_caught() {
+    check(
+        only_readers_name_an_old_release,
+        "src/cli/run.rs",
+        "// For nodes with 0.3.0.",
+        "// Kafka 0.10.3.0, 10.0.1.0",
+    );
 }
 
 #[test]

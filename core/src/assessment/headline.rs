@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::Shortage;
+use crate::model::Code;
 
 use super::nodes::{NodeState, NodeVerdict};
 use super::observation::Observation;
@@ -21,7 +21,7 @@ pub(super) fn of(seen: &Observation, nodes: &[NodeVerdict], warnings: &[Warning]
         1 => format!("1 partition is {what}"),
         _ => format!("{count} partitions are {what}"),
     };
-    let has = |code: &str| warnings.iter().any(|it| it.code == code);
+    let has = |code: Code| warnings.iter().any(|it| it.code == code);
     let count = seen.partitions.unwrap_or_default();
 
     let mut parts = Vec::new();
@@ -43,14 +43,14 @@ pub(super) fn of(seen: &Observation, nodes: &[NodeVerdict], warnings: &[Warning]
     if unknown > 0 {
         parts.push(format!("the state of {unknown} of {all} nodes is unknown"));
     }
-    if has(Shortage::BRAKE_ON) {
+    if has(Code::BrakeOn) {
         parts.push("producers are slowed".to_owned());
     }
-    let is_overloaded = has(Shortage::CLUSTER_OVERLOADED);
+    let is_overloaded = has(Code::ClusterOverloaded);
     if is_overloaded {
         parts.push("the cluster is overloaded".to_owned());
     }
-    let slow = BTreeSet::from_iter(warnings.iter().filter(|it| it.is_slowdown()).flat_map(|it| &it.nodes)).len();
+    let slow = BTreeSet::from_iter(warnings.iter().filter(|it| it.code.is_slowdown()).flat_map(|it| &it.nodes)).len();
     for (count, state) in [(slow, "slow"), (named(&|state| state == NodeState::AtRisk).len(), "at risk")] {
         if count > 0 {
             parts.push(format!("{count} of {all} nodes {} {state}", is(count)));

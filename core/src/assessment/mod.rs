@@ -18,20 +18,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Span;
+use crate::model::{Code, Span};
 
 pub use nodes::{NodeState, NodeVerdict};
-pub use observation::{FAULTS, NodeObservation, Observation, PartitionCount, Statement, Supervisor, Surroundings};
+pub use observation::{NodeObservation, Observation, PartitionCount, Statement, Supervisor, Surroundings};
 pub use warning::{Level, Subject, Warning};
 
 /// A read of the cluster that is older says nothing about the present.
 pub const READ_LASTS: Duration = Duration::from_secs(10);
 /// The same for a supervisor's count of the partitions, which it repeats after 10 s, or up to 90 s if that takes long.
 const COUNT_LASTS: Duration = Duration::from_secs(120);
-/// The code of all that is not known.
-pub const UNREAD: &str = "view-unread";
-pub const OFFLINE: &str = "offline";
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assessment {
     /// The worst level of a node or a warning. Notes do not count.
@@ -75,11 +71,12 @@ pub fn assess(seen: &Observation) -> Assessment {
     warnings.extend(seen.warnings.iter().cloned());
     if seen.age > READ_LASTS {
         let text = format!("this is the cluster as of {} ago", Span(seen.age));
-        warnings.push(Warning { age_seconds: seen.age.as_secs(), ..Warning::new(Level::Unknown, UNREAD, text, "") });
+        warnings
+            .push(Warning { age_seconds: seen.age.as_secs(), ..Warning::new(Level::Unknown, Code::Unread, text, "") });
     }
     let mut warnings = warning::merge(warnings);
     // A slow node also replies late and falls behind, so the slowdown comes before the other facts of its level.
-    warnings.sort_by_key(|it| (Reverse(it.level), !it.is_slowdown(), it.subject));
+    warnings.sort_by_key(|it| (Reverse(it.level), !it.code.is_slowdown(), it.subject));
     let levels = verdicts.iter().map(|it| it.level).chain(warnings.iter().map(|it| it.level));
     let level = levels.filter(|level| *level != Level::Note).max().unwrap_or(Level::Unknown);
     Assessment { level, headline: headline::of(seen, &verdicts, &warnings), nodes: verdicts, warnings }
@@ -105,9 +102,9 @@ fn of_shortages(seen: &Observation) -> Vec<Warning> {
 
 fn of_partitions(seen: &Observation) -> Vec<Warning> {
     let Some(count) = seen.partitions else {
-        let is_explained = seen.warnings.iter().any(|it| it.code == UNREAD);
+        let is_explained = seen.warnings.iter().any(|it| it.code == Code::Unread);
         let has_brokers = seen.nodes.iter().any(|it| it.serves_clients);
-        let unknown = Warning::new(Level::Unknown, UNREAD, "the state of the partitions is unknown", "");
+        let unknown = Warning::new(Level::Unknown, Code::Unread, "the state of the partitions is unknown", "");
         return Vec::from_iter((has_brokers && !is_explained).then_some(unknown));
     };
     let warning = |level, code, number: usize, what: &str| {
@@ -117,12 +114,13 @@ fn of_partitions(seen: &Observation) -> Vec<Warning> {
         (number > 0).then(|| warning.with_age(count.age))
     };
     // The safety check's sentence also names the partitions.
-    let unnamed = if seen.warnings.iter().any(|it| it.code == OFFLINE) { 0 } else { count.offline };
-    let mut warnings = Vec::from_iter(warning(Level::Critical, OFFLINE, unnamed, "offline"));
-    warnings.extend(warning(Level::Warning, "under-replicated", count.under_replicated, "under-replicated"));
+    let unnamed = if seen.warnings.iter().any(|it| it.code == Code::Offline) { 0 } else { count.offline };
+    let mut warnings = Vec::from_iter(warning(Level::Critical, Code::Offline, unnamed, "offline"));
+    warnings.extend(warning(Level::Warning, Code::UnderReplicated, count.under_replicated, "under-replicated"));
     if count.age > COUNT_LASTS && seen.age <= READ_LASTS {
         let text = format!("the partitions were last counted {} ago", Span(count.age));
-        warnings.push(Warning { age_seconds: count.age.as_secs(), ..Warning::new(Level::Unknown, UNREAD, text, "") });
+        warnings
+            .push(Warning { age_seconds: count.age.as_secs(), ..Warning::new(Level::Unknown, Code::Unread, text, "") });
     }
     warnings
 }

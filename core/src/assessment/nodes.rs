@@ -6,14 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::presence::OVERDUE;
 use crate::cluster::safety::verdict::MemberState;
-use crate::model::Span;
+use crate::model::{Code, Span};
 
 use super::observation::{NodeObservation, Statement, Supervisor};
 use super::warning::{Level, Subject, Warning};
-use super::{READ_LASTS, UNREAD, shortages};
-
-/// The code for a node without a report of its supervisor.
-const ABSENT: &str = "nodes-absent";
+use super::{READ_LASTS, shortages};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeVerdict {
@@ -120,8 +117,9 @@ fn reporting(node: &NodeObservation, statement: &Statement, read_age: Duration) 
     let fault = if statement.age < read_age { None } else { fault_of_jvms(node) };
     if !statement.is_healthy {
         if warnings.iter().all(|it| it.subject != Subject::State) {
-            warnings
-                .push(fault.unwrap_or_else(|| of_state(Level::Critical, "node-unwell", "it is not in sync yet", "")));
+            warnings.push(
+                fault.unwrap_or_else(|| of_state(Level::Critical, Code::NodeUnwell, "it is not in sync yet", "")),
+            );
         }
         return (NodeState::NotHealthy, warnings);
     }
@@ -132,8 +130,10 @@ fn reporting(node: &NodeObservation, statement: &Statement, read_age: Duration) 
     let is_old = statement.age > OVERDUE || (read_age > READ_LASTS && statement.age >= read_age);
     if statement.age > OVERDUE && read_age <= READ_LASTS {
         let text = format!("kafka-node has last reported {} ago", Span(statement.age));
-        warnings
-            .push(Warning { age_seconds: statement.age.as_secs(), ..Warning::new(Level::Unknown, UNREAD, text, "") });
+        warnings.push(Warning {
+            age_seconds: statement.age.as_secs(),
+            ..Warning::new(Level::Unknown, Code::Unread, text, "")
+        });
     }
     let state = if is_old {
         NodeState::Unknown
@@ -160,11 +160,14 @@ fn stopping(node: &NodeObservation, statement: &Statement) -> (NodeState, Vec<Wa
     let has_member_exited = node.member.is_some() && !any_jvm_responds(node) && !statement.age.is_zero();
     if has_member_exited || statement.age > OVERDUE {
         let help = "to start it: systemctl start kafka-node";
-        return (NodeState::Stopped, vec![of_state(Level::Critical, ABSENT, "kafka-node has stopped", help)]);
+        return (
+            NodeState::Stopped,
+            vec![of_state(Level::Critical, Code::NodesAbsent, "kafka-node has stopped", help)],
+        );
     }
     let mut warnings = statement.warnings.clone();
     if warnings.iter().all(|it| it.subject != Subject::State) {
-        warnings.push(of_state(Level::Critical, "node-unwell", "kafka-node is stopping it", ""));
+        warnings.push(of_state(Level::Critical, Code::NodeUnwell, "kafka-node is stopping it", ""));
     }
     warnings.iter_mut().filter(|it| it.subject == Subject::State).for_each(|it| it.level = Level::Warning);
     (NodeState::Stopping, warnings)
@@ -177,15 +180,18 @@ fn absent(node: &NodeObservation) -> (NodeState, Vec<Warning>) {
             "kafka-node does not report, but its JVMs run: it is starting or has stopped, or the node runs plain Kafka";
         return match fault_of_jvms(node) {
             Some(fault) => (NodeState::NotHealthy, vec![fault]),
-            None => (NodeState::NoReport, vec![of_state(Level::Unknown, ABSENT, text, help)]),
+            None => (NodeState::NoReport, vec![of_state(Level::Unknown, Code::NodesAbsent, text, help)]),
         };
     }
     let warning = match node.machine_responds {
         Some(false) => machine_is_silent(),
-        Some(true) => {
-            of_state(Level::Critical, ABSENT, "kafka-node is down or unreachable; the machine responds", help)
-        }
-        None => of_state(Level::Critical, ABSENT, "kafka-node is down or unreachable", help),
+        Some(true) => of_state(
+            Level::Critical,
+            Code::NodesAbsent,
+            "kafka-node is down or unreachable; the machine responds",
+            help,
+        ),
+        None => of_state(Level::Critical, Code::NodesAbsent, "kafka-node is down or unreachable", help),
     };
     (NodeState::NoResponse, vec![warning])
 }
@@ -202,7 +208,7 @@ fn fault_of_jvms(node: &NodeObservation) -> Option<Warning> {
     let help = if node.supervisor == Supervisor::Plain { "" } else { "run kafka-node why on that node" };
     if node.registered == Some(false) {
         let is_dead = node.machine_responds == Some(false);
-        let unregistered = of_state(Level::Critical, "brokers-missing", "its broker is not registered", help);
+        let unregistered = of_state(Level::Critical, Code::BrokersMissing, "its broker is not registered", help);
         return Some(if is_dead { machine_is_silent() } else { unregistered });
     }
     let (role, state) = node.member?;
@@ -211,7 +217,7 @@ fn fault_of_jvms(node: &NodeObservation) -> Option<Warning> {
         MemberState::NotServing => "not ready",
         MemberState::Silent => "no response",
     };
-    Some(of_state(Level::Critical, "members-not-serving", &format!("{role}: {what}"), help))
+    Some(of_state(Level::Critical, Code::MembersNotServing, &format!("{role}: {what}"), help))
 }
 
 fn any_jvm_responds(node: &NodeObservation) -> bool {
@@ -219,9 +225,9 @@ fn any_jvm_responds(node: &NodeObservation) -> bool {
 }
 
 fn machine_is_silent() -> Warning {
-    of_state(Level::Critical, ABSENT, "the machine does not respond", "")
+    of_state(Level::Critical, Code::NodesAbsent, "the machine does not respond", "")
 }
 
-fn of_state(level: Level, code: &str, text: &str, remedy: &str) -> Warning {
+fn of_state(level: Level, code: Code, text: &str, remedy: &str) -> Warning {
     Warning { subject: Subject::State, ..Warning::new(level, code, text, remedy) }
 }

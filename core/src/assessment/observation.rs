@@ -6,14 +6,11 @@ use std::time::Duration;
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
 use crate::config::{Config, Node};
-use crate::model::{self, BrokerReadiness, DiskUse, NodeFacts, Presence, Role, Shortage};
+use crate::model::{self, BrokerReadiness, Code, DiskUse, NodeFacts, Presence, Role, Shortage};
 use crate::supervisor::{NodeView, Waiting};
 
+use super::READ_LASTS;
 use super::warning::{Level, Subject, Warning};
-use super::{READ_LASTS, UNREAD};
-
-/// The reasons to wait with which a node is not healthy, although it is ready and in sync.
-pub const FAULTS: [&str; 2] = ["disk-stalled", "quorum-separate"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observation {
@@ -113,7 +110,12 @@ impl Observation {
             }
         };
         let unread = |error: &String| {
-            Warning::new(Level::Unknown, UNREAD, format!("cannot read a part of the cluster's state: {error}"), "")
+            Warning::new(
+                Level::Unknown,
+                Code::Unread,
+                format!("cannot read a part of the cluster's state: {error}"),
+                "",
+            )
         };
         Observation {
             nodes: config.nodes.iter().filter(|node| !view.left.contains(&node.name)).map(observe).collect(),
@@ -152,7 +154,7 @@ impl Observation {
         seen.add_own(name, own, surroundings);
         if surroundings.is_shared_unread && seen.nodes.iter().any(|it| it.serves_clients && it.name != name) {
             let text = "this node cannot exchange its state with the others, so its view of them may be old";
-            seen.warnings.push(Warning::new(Level::Unknown, UNREAD, text, ""));
+            seen.warnings.push(Warning::new(Level::Unknown, Code::Unread, text, ""));
         }
         seen
     }
@@ -204,10 +206,10 @@ impl Statement {
     /// As its own supervisor sees the node.
     pub fn of_view(view: &NodeView, shortages: Vec<Shortage>) -> Statement {
         let is_in_sync = view.services.iter().all(|it| it.readiness.is_none_or(|it| it == BrokerReadiness::InSync));
-        let has_fault = view.waiting_for.iter().any(|it| FAULTS.contains(&it.reason.code()));
+        let has_fault = view.waiting_for.iter().any(|it| Code::from(it.reason.code()).is_fault());
         let is_healthy = view.ready && is_in_sync && !has_fault;
         let warning = |Waiting { role, reason }: &Waiting| {
-            Warning::of_wait(role.as_str(), reason.code(), &reason.to_string(), is_healthy)
+            Warning::of_wait(role.as_str(), reason.code().into(), &reason.to_string(), is_healthy)
         };
         Statement {
             is_healthy,
@@ -225,24 +227,24 @@ impl Statement {
     /// As the other nodes see it. `status` is that of its presence.
     pub fn published(is_healthy: bool, status: &str, facts: &NodeFacts, age: Duration) -> Statement {
         let is_stopping = status == Presence::STOPPING;
-        let of_state = |code: &str, text: &str, remedy: &str| Warning {
+        let of_state = |code: Code, text: &str, remedy: &str| Warning {
             subject: Subject::State,
             ..Warning::new(Level::Critical, code, text, remedy)
         };
         let there = "run kafka-node why on that node";
         let mut warnings = Vec::new();
         if let Some((code, text)) = &facts.held {
-            warnings.push(of_state(code, text, ""));
+            warnings.push(of_state(code.as_str().into(), text, ""));
         } else if let Some(path) = &facts.taken_out {
             let text = format!("the broker was stopped, because the slow disk of {path} made the others wait");
-            warnings.push(of_state("taken-out", &text, there));
+            warnings.push(of_state(Code::TakenOut, &text, there));
         } else if !is_healthy && !is_stopping && !status.is_empty() {
-            warnings.push(of_state("node-unwell", status, there));
+            warnings.push(of_state(Code::NodeUnwell, status, there));
         }
-        warnings.extend(facts.gone_back().map(|text| Warning::new(Level::Critical, "former-settings", text, "")));
+        warnings.extend(facts.gone_back().map(|text| Warning::new(Level::Critical, Code::FormerSettings, text, "")));
         for (code, line) in [&facts.loss, &facts.trouble, &facts.certificate].into_iter().flatten() {
             let (text, remedy) = line.split_once("; help: ").unwrap_or((line, ""));
-            warnings.push(Warning::new(Level::Warning, code, text, remedy));
+            warnings.push(Warning::new(Level::Warning, code.as_str().into(), text, remedy));
         }
         let seconds_left = Statement::seconds_left(&facts.disks);
         Statement { is_healthy, is_stopping, age, warnings, shortages: facts.shortages.clone(), seconds_left }

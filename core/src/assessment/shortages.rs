@@ -5,20 +5,20 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::config::Config;
-use crate::model::{DiskUse, NodeFacts, Role, Shortage, Span};
+use crate::model::{Code, DiskUse, NodeFacts, Role, Shortage, Span};
 
 /// For each slowdown: what all brokers do, and the remedy if that of a single node does not fit.
-const OVERLOADS: [(&str, &str, Option<&str>); Shortage::SLOWDOWNS.len()] = [
+const OVERLOADS: [(Code, &str, Option<&str>); Code::SLOWDOWNS.len()] = [
     (
-        Shortage::DISK_SLOW,
+        Code::DiskSlow,
         "wait for their disks",
         Some("run kafka-node disks for the topics that grow; slow their producers, or add brokers or faster disks"),
     ),
-    (Shortage::CPU_STARVED, "lack processor time", None),
-    (Shortage::SWAPPING, "lack memory", None),
-    (Shortage::LONG_COLLECTIONS, "pause for garbage collections", None),
+    (Code::CpuStarved, "lack processor time", None),
+    (Code::Swapping, "lack memory", None),
+    (Code::LongCollections, "pause for garbage collections", None),
     (
-        Shortage::PACKET_LOSS,
+        Code::PacketLoss,
         "lose packets",
         Some("run ip -s link on the nodes, and check the bandwidth and the switches between them"),
     ),
@@ -44,9 +44,8 @@ pub fn join<'a>(nodes: impl IntoIterator<Item = (&'a str, &'a [Shortage])>) -> V
     for (node, shortages) in nodes {
         for shortage in shortages {
             // The sentences contain names from a disk.
-            let [code, text, remedy] =
-                [&shortage.code, &shortage.text, &shortage.remedy].map(|it| it.replace(char::is_control, "?"));
-            let shortage = Shortage { code, text, remedy };
+            let [text, remedy] = [&shortage.text, &shortage.remedy].map(|it| it.replace(char::is_control, "?"));
+            let shortage = Shortage { code: shortage.code.clone(), text, remedy };
             if is_of_node(&shortage) {
                 let similar = all.iter().rposition(|it| it.shortage.remedy == shortage.remedy);
                 all.insert(
@@ -69,7 +68,7 @@ pub fn with_overloads(mut all: Vec<NodeShortage>, brokers: &[&str]) -> Vec<NodeS
         let Some([first, _, ..]) = alike.as_deref() else { continue };
         let text =
             format!("all {} brokers {suffer} ({code}); on {}, {}", brokers.len(), first.place(), first.shortage.text);
-        let shortage = Shortage::new(Shortage::CLUSTER_OVERLOADED, text, remedy.unwrap_or(&first.shortage.remedy));
+        let shortage = Shortage::new(Code::ClusterOverloaded, text, remedy.unwrap_or(&first.shortage.remedy));
         all.retain(|it| !brokers.iter().any(|broker| is_of(it, broker)));
         all.insert(all.partition_point(|it| it.node.is_none()), NodeShortage { node: None, shortage });
     }
@@ -81,7 +80,7 @@ pub fn brokers(config: &Config) -> Vec<&str> {
     config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(|node| node.name.as_str()).collect()
 }
 
-/// The free share of a node's fullest disk. Its `disks` are more recent, but earlier releases do not publish them.
+/// The free share of a node's fullest disk. Its `disks` are more recent, but missing before its first look at them.
 pub fn free_percent(facts: &NodeFacts) -> Option<u8> {
     DiskUse::least_free_percent(&facts.disks).or(facts.disk_free_percent)
 }
@@ -95,7 +94,7 @@ pub fn time_left<'a>(disks: impl IntoIterator<Item = &'a DiskUse>) -> String {
 }
 
 pub(super) fn is_of_node(shortage: &Shortage) -> bool {
-    shortage.code != Shortage::BRAKE_ON
+    shortage.code != Code::BrakeOn
 }
 
 #[cfg(test)]
@@ -104,15 +103,15 @@ mod tests {
 
     #[test]
     fn only_what_all_of_several_brokers_have_is_an_overload() {
-        for code in Shortage::SLOWDOWNS {
-            let slow = [Shortage::new(code, "", "")];
+        for code in Code::SLOWDOWNS {
+            let slow = [Shortage::new(code.clone(), "", "")];
             let lines = |brokers: &[&str]| {
                 let all = with_overloads(join([("n1", &slow[..]), ("n2", &slow[..]), ("n3", &[][..])]), brokers);
                 Vec::from_iter(all.into_iter().map(|it| it.shortage.code))
             };
-            assert_eq!(lines(&["n1", "n2"]), [Shortage::CLUSTER_OVERLOADED]);
+            assert_eq!(lines(&["n1", "n2"]), [Code::ClusterOverloaded]);
             for brokers in [&["n1", "n2", "n3"][..], &["n1", "n2", "unknown"], &["n1"], &[]] {
-                assert_eq!(lines(brokers), [code, code]);
+                assert_eq!(lines(brokers), [code.clone(), code.clone()]);
             }
         }
     }

@@ -6,14 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::keys::Outsider;
 use crate::cluster::documents::presence::OVERDUE;
-use crate::model::{CLUSTER_STOP, ObjectionCode, SafetyMessage, Shortage, Span};
-
-use super::{OFFLINE, UNREAD};
-
-/// The reasons to wait that an operator has asked for.
-const PLANNED: [&str; 4] = ["lock-held", "resume-awaited", "watchdog-off", "gate"];
-/// The shortages that cost records or stop clients now.
-const URGENT: [&str; 4] = [Shortage::DISK_FULL, Shortage::BRAKE_ON, Shortage::BRAKE_LEAKS, Shortage::BRAKE_UNUSED];
+use crate::model::{Code, ObjectionCode, SafetyMessage, Shortage, Span};
 
 /// How urgent a fact is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,8 +49,7 @@ pub enum Subject {
 #[serde(default)]
 pub struct Warning {
     pub level: Level,
-    /// `docs/reference/codes.md` has a line for each.
-    pub code: String,
+    pub code: Code,
     pub subject: Subject,
     /// Empty if it is about the whole cluster.
     pub nodes: Vec<String>,
@@ -76,16 +68,17 @@ pub struct Warning {
 
 impl Warning {
     /// Texts contain names from disks and logs, so they lose their control characters.
-    pub fn new(level: Level, code: &str, text: impl AsRef<str>, remedy: impl AsRef<str>) -> Warning {
-        let [code, text, remedy] = [code, text.as_ref(), remedy.as_ref()].map(|it| it.replace(char::is_control, "?"));
+    pub fn new(level: Level, code: Code, text: impl AsRef<str>, remedy: impl AsRef<str>) -> Warning {
+        let [text, remedy] = [text.as_ref(), remedy.as_ref()].map(|it| it.replace(char::is_control, "?"));
         Warning { level, code, text, remedy, ..Warning::default() }
     }
 
     /// A reason for which `service` waits, on a node that `is_healthy` all the same, or is not.
-    pub fn of_wait(service: &str, code: &str, text: &str, is_healthy: bool) -> Warning {
+    pub fn of_wait(service: &str, code: Code, text: &str, is_healthy: bool) -> Warning {
         let (level, subject) = match code {
-            _ if PLANNED.contains(&code) => (Level::Note, Subject::Other),
-            "former-settings" | "log-directory" => (Level::Critical, Subject::Other),
+            // An operator has asked for these.
+            Code::LockHeld | Code::ResumeAwaited | Code::WatchdogOff | Code::Gate => (Level::Note, Subject::Other),
+            Code::FormerSettings | Code::LogDirectory => (Level::Critical, Subject::Other),
             _ if is_healthy => (Level::Warning, Subject::Other),
             _ => (Level::Critical, Subject::State),
         };
@@ -94,11 +87,14 @@ impl Warning {
 
     /// What the safety check says about the whole cluster; `None` if an assessment has its own words for that.
     pub fn of_problem(SafetyMessage { code, text }: &SafetyMessage) -> Option<Warning> {
-        let (level, subject) = match code.as_str() {
-            "nodes-absent" | "node-unwell" | "brokers-missing" | "under-replicated" | "lock-taken" => return None,
-            OFFLINE => (Level::Critical, Subject::Partitions),
-            UNREAD => (Level::Unknown, Subject::Other),
-            "document-damaged" | CLUSTER_STOP => (Level::Warning, Subject::Other),
+        let code = Code::from(code.as_str());
+        let (level, subject) = match code {
+            Code::NodesAbsent | Code::NodeUnwell | Code::BrokersMissing | Code::UnderReplicated | Code::LockTaken => {
+                return None;
+            }
+            Code::Offline => (Level::Critical, Subject::Partitions),
+            Code::Unread => (Level::Unknown, Subject::Other),
+            Code::DocumentDamaged | Code::ClusterStop => (Level::Warning, Subject::Other),
             _ => (Level::Note, Subject::Other),
         };
         Some(Warning { subject, ..Warning::new(level, code, text, "") })
@@ -106,15 +102,20 @@ impl Warning {
 
     /// `text` names the node whose clock differs.
     pub fn of_clock(text: &str) -> Warning {
-        Warning::new(Level::Warning, "clock-differs", text, "correct it, and check the time service there")
+        Warning::new(Level::Warning, "clock-differs".into(), text, "correct it, and check the time service there")
     }
 
     pub fn of_key(Outsider { node, text, remedy }: Outsider) -> Warning {
-        Warning { nodes: vec![node], ..Warning::new(Level::Warning, ObjectionCode::KeyDiffers.as_str(), text, remedy) }
+        Warning {
+            nodes: vec![node],
+            ..Warning::new(Level::Warning, ObjectionCode::KeyDiffers.as_str().into(), text, remedy)
+        }
     }
 
-    pub(super) fn of_shortage(Shortage { code, text, remedy }: &Shortage) -> Warning {
-        Warning::new(if URGENT.contains(&code.as_str()) { Level::Critical } else { Level::Warning }, code, text, remedy)
+    pub fn of_shortage(Shortage { code, text, remedy }: &Shortage) -> Warning {
+        // These cost records or stop clients now.
+        let is_urgent = matches!(code, Code::DiskFull | Code::BrakeOn | Code::BrakeLeaks | Code::BrakeUnused);
+        Warning::new(if is_urgent { Level::Critical } else { Level::Warning }, code.clone(), text, remedy)
     }
 
     pub fn of_service(self, service: &str) -> Warning {
@@ -128,10 +129,6 @@ impl Warning {
             [first, second, _, _, ..] => format!("{first}, {second} and {} more", self.nodes.len() - 2),
             nodes => nodes.join(", "),
         }
-    }
-
-    pub(super) fn is_slowdown(&self) -> bool {
-        Shortage::SLOWDOWNS.contains(&self.code.as_str())
     }
 
     /// The text names an age that is unusual.

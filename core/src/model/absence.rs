@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{NodeName, ResourceUse};
+use super::{Code, NodeName, ResourceUse};
 
 /// How the cluster does, or would do, without this node's broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct Condition {
     /// One of its disks may soon be full.
     pub is_tight: bool,
     /// The code of what slows the node.
-    pub slowdown: Option<String>,
+    pub slowdown: Option<Code>,
     pub usage: ResourceUse,
 }
 
@@ -72,7 +72,7 @@ pub enum Need {
     #[error("{0} is not healthy")]
     Unhealthy(NodeName),
     #[error("{node} is slow too ({code})")]
-    Suffers { node: NodeName, code: String },
+    Suffers { node: NodeName, code: Code },
 }
 
 impl From<Need> for OthersSeen {

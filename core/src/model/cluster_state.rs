@@ -172,7 +172,7 @@ impl NodeFacts {
         };
         let mut facts = NodeFacts { sent_at: None, resources: self.resources.as_ref().map(coarse), ..self.clone() };
         for slowdown in facts.shortages.iter_mut().filter(|it| it.is_slowdown()) {
-            *slowdown = Shortage::new(&slowdown.code, "", "");
+            *slowdown = Shortage::new(slowdown.code.clone(), "", "");
         }
         facts
     }

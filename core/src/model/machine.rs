@@ -25,7 +25,7 @@ pub enum MachineAnswer {
 pub enum ChallengeOutcome {
     /// The challenge with this number is waiting for its answer. After an answer, the next one has another number.
     Open(i64),
-    /// The node has a presence, but its supervisor does not take challenges: it is too old, or has only just started.
+    /// The node has a presence, but its supervisor takes no challenges yet, because it has only just started.
     Unsupported,
     /// The node has no presence: its supervisor has closed its session, or the session has expired.
     Absent,

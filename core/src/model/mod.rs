@@ -28,6 +28,7 @@ mod automatic;
 mod awaited;
 mod change;
 mod cluster_state;
+mod code;
 pub mod controllers;
 mod deed;
 mod denial;
@@ -66,6 +67,7 @@ pub use cluster_state::{
     ALL_POWER_OFF, Binds, ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts,
     Presence, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepResult, SystemOutcome, Witness,
 };
+pub use code::Code;
 pub(crate) use denial::MOST_NAMED;
 pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};
 pub use disk_times::{DeviceRequests, ProbeTimes};

@@ -2,46 +2,24 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Code;
+
 /// A warning that blocks no restart. Only a slow disk changes an exit code. Its sentence does not name the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shortage {
-    pub code: String,
+    pub code: Code,
     pub text: String,
     pub remedy: String,
 }
 
 impl Shortage {
-    pub const DISK_FILLS: &str = "disk-fills";
-    pub const DISK_FULL: &str = "disk-full";
-    pub const DISK_INODES: &str = "disk-inodes";
-    pub const RESERVE_RELEASED: &str = "reserve-released";
-    /// It is about the whole cluster, so several nodes may report it.
-    pub const BRAKE_ON: &str = "brake-on";
-    pub const BRAKE_LEAKS: &str = "brake-leaks";
-    /// The brake is needed, but is switched off or cannot be set.
-    pub const BRAKE_UNUSED: &str = "brake-unused";
-    pub const WRITE_ERROR: &str = "write-error";
-    pub const HEAP_FULL: &str = "heap-full";
-    /// A JVM runs, but would not start again.
-    pub const RESTART_FAILS: &str = "restart-fails";
-    pub const DISK_SLOW: &str = "disk-slow";
-    pub const CPU_STARVED: &str = "cpu-starved";
-    pub const SWAPPING: &str = "swapping";
-    pub const LONG_COLLECTIONS: &str = "long-collections";
-    pub const PACKET_LOSS: &str = "packet-loss";
-    /// No node publishes it. It stands for a slowdown that all brokers have.
-    pub const CLUSTER_OVERLOADED: &str = "cluster-overloaded";
-    /// What slows clients now. The other codes are about what will run out.
-    pub const SLOWDOWNS: [&str; 5] =
-        [Self::DISK_SLOW, Self::CPU_STARVED, Self::SWAPPING, Self::LONG_COLLECTIONS, Self::PACKET_LOSS];
-
     pub fn is_slowdown(&self) -> bool {
-        Self::SLOWDOWNS.contains(&self.code.as_str())
+        self.code.is_slowdown()
     }
 
-    pub fn new(code: &str, text: impl Into<String>, remedy: impl Into<String>) -> Shortage {
-        Shortage { code: code.to_owned(), text: text.into(), remedy: remedy.into() }
+    pub fn new(code: Code, text: impl Into<String>, remedy: impl Into<String>) -> Shortage {
+        Shortage { code, text: text.into(), remedy: remedy.into() }
     }
 }
 

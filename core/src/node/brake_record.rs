@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{ActionMode, Automatic, Moment, Notice, Shortage, per_second};
+use crate::model::{ActionMode, Automatic, Code, Moment, Notice, per_second};
 use crate::space::watch::Findings;
 
 /// Without the brake, a disk can be in and out of danger many times in one incident.
@@ -21,8 +21,8 @@ pub(super) struct BrakeRecord {
 impl BrakeRecord {
     pub(super) fn follow(&mut self, now: Moment, findings: &Findings, mode: ActionMode) -> Option<Notice> {
         let action = Automatic::Brake;
-        let with_code = |codes: &[&str]| findings.shortages.iter().find(|it| codes.contains(&it.code.as_str()));
-        let incident = with_code(&[Shortage::DISK_FILLS, Shortage::DISK_FULL]);
+        let with_code = |codes: &[Code]| findings.shortages.iter().find(|it| codes.contains(&it.code));
+        let incident = with_code(&[Code::DiskFills, Code::DiskFull]);
         let incident = incident.map_or("a disk is about to be full", |it| &it.text);
         let is_inherited = !self.has_seen_none;
         self.has_seen_none |= findings.has_read_quotas && findings.brake.quota.is_none();
@@ -48,7 +48,7 @@ impl BrakeRecord {
                     format!("the quota for all producers has ended; the lowest one{since} was {}", per_second(lowest));
                 Some(Notice::Acted { action, text })
             }
-            (_, None) if mode == ActionMode::Reports && with_code(&[Shortage::BRAKE_UNUSED]).is_some() => {
+            (_, None) if mode == ActionMode::Reports && with_code(&[Code::BrakeUnused]).is_some() => {
                 let is_new = self.last_unused.replace(now).is_none_or(|last| now.since(last) >= SAME_INCIDENT);
                 is_new
                     .then(|| Notice::WouldAct { action, would: format!("set a quota for all producers ({incident})") })

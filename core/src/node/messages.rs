@@ -1,11 +1,10 @@
 //! The interface between the pure node and the code that executes it.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::model::{ActionMode, Moment, Priority, Role, Shortage, SwitchChange, Switches};
+use crate::model::{ActionMode, Moment, Priority, Role, SwitchChange, Switches};
 use crate::resources::sample::{Details, Sample};
 use crate::space::watch::Findings;
 use crate::supervisor::{Action, Event};
@@ -14,7 +13,9 @@ use crate::write_back::last_run::LastRun;
 use crate::write_back::mode::Mode;
 use crate::write_back::risk::Progress;
 
+use super::certificates::CertificateSeen;
 use super::resources::RunningJvm;
+use super::restart::{Obstacle, StartFiles, WatchedJvm};
 use super::space::SpaceRound;
 
 /// The present time by both clocks.
@@ -43,6 +44,8 @@ pub enum Input {
     DocumentsChanged,
     /// An operator has released the reserve of a disk.
     ReserveReleased,
+    /// An operator asks for the status, which should know the present files.
+    StatusRequested,
 }
 
 /// What a job has found, or what the code around the node knows.
@@ -72,10 +75,18 @@ pub enum Reading {
     SlowProbe,
     /// Whether this node's broker leads the topic of the presences.
     LeadsPresences(bool),
-    /// Why each JVM would not start again.
-    RestartWarnings(BTreeMap<Role, Shortage>),
-    /// Whether a file that a JVM reads at its start has changed, and Java has not judged it yet.
-    UnjudgedFiles(bool),
+    /// Of [`Job::ReadStartFiles`].
+    StartFiles(Vec<(WatchedJvm, StartFiles)>),
+    /// Of [`Job::JudgeStartFiles`], about the files with this identity.
+    Judgement { role: Role, identity: Vec<u8>, obstacle: Option<Obstacle> },
+    /// Of [`Job::ExamineCertificates`].
+    Certificates(Vec<CertificateSeen>),
+    /// Of [`Job::LoadCertificate`].
+    CertificateLoaded { listener: String, result: Result<(), String> },
+    /// A JVM starts with other settings than it had, perhaps with other listeners.
+    OtherSettings,
+    /// Of [`Job::LookForSecrets`].
+    SecretArrived,
 }
 
 /// How the broker stores its records, by the settings with which it runs.
@@ -103,6 +114,8 @@ pub enum Output {
     SaveSwitches(Box<Switches>),
     /// The status line may have changed.
     ShowStatus,
+    /// Reload, as after SIGHUP.
+    Reload,
 }
 
 /// Work that may block or hang.
@@ -124,6 +137,16 @@ pub enum Job {
     MovePresenceLeader,
     /// Add what kafka-node's own topics lack, if the shared documents are in a topic and a look is due.
     MaintainTopics(ActionMode),
+    /// Look at the files that the next start of each of these JVMs would read.
+    ReadStartFiles(Vec<WatchedJvm>),
+    /// Let Java judge those files.
+    JudgeStartFiles(Vec<Role>),
+    /// Compare the key stores with the certificates that are served.
+    ExamineCertificates,
+    /// Let Kafka load the key store of this listener.
+    LoadCertificate { listener: String },
+    /// Find out whether a secret can be read now that was missing at the start.
+    LookForSecrets,
 }
 
 /// Jobs of one kind run one after the other.
@@ -135,6 +158,10 @@ pub enum JobKind {
     MinInsync,
     PresenceLeader,
     Topics,
+    StartFiles,
+    Judgement,
+    Certificates,
+    Secrets,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +181,10 @@ impl Job {
             Job::RestoreMinInsync(_) => JobKind::MinInsync,
             Job::MovePresenceLeader => JobKind::PresenceLeader,
             Job::MaintainTopics(_) => JobKind::Topics,
+            Job::ReadStartFiles(_) => JobKind::StartFiles,
+            Job::JudgeStartFiles(_) => JobKind::Judgement,
+            Job::ExamineCertificates | Job::LoadCertificate { .. } => JobKind::Certificates,
+            Job::LookForSecrets => JobKind::Secrets,
         }
     }
 }

@@ -8,19 +8,24 @@
 //! - Each automatic action asks `Supervisor::mode`.
 
 mod brake_record;
+mod certificates;
 mod damaged;
 mod messages;
 mod min_insync;
 mod power_cut;
 mod presence;
 mod resources;
+mod restart;
+mod secrets;
 mod space;
 mod switches;
 mod views;
 mod wiring;
 mod write_back;
 
+pub use certificates::CertificateSeen;
 pub use messages::{Input, Job, JobKind, Now, Output, Reading, Storage, WriterOrder};
 pub use resources::RunningJvm;
+pub use restart::{Obstacle, StartFiles, WatchedJvm};
 pub use space::SpaceRound;
 pub use wiring::{Node, Past, TICK};

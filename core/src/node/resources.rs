@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::model::{DiskUse, Moment, ResourceUse, Role, ServiceState, Shortage, SlowDisk};
+use crate::model::{Code, DiskUse, Moment, ResourceUse, Role, ServiceState, Shortage, SlowDisk};
 use crate::resources::sample::Sample;
 use crate::resources::watch::{Findings, Place, Watch};
 use crate::supervisor::Event;
@@ -48,6 +48,10 @@ impl Resources {
         self.findings(now, FINDINGS_LAST).map_or(&[], |findings| &findings.shortages)
     }
 
+    pub(super) fn has_slow_disk(&self, now: Moment) -> bool {
+        self.shortages(now).iter().any(|it| it.code == Code::DiskSlow)
+    }
+
     fn findings(&self, now: Moment, oldest: Duration) -> Option<&Findings> {
         let (at, findings) = self.last.as_ref()?;
         (now.since(*at) < oldest).then_some(findings)
@@ -65,14 +69,19 @@ impl Node {
         if self.is_running(JobKind::Resources) {
             return;
         }
+        let jvms = self.running_jvms();
+        let details = self.resources.last.as_ref().map(|(_, findings)| findings.next).unwrap_or_default();
+        self.run(Job::Sample { jvms, details });
+    }
+
+    pub(super) fn running_jvms(&self) -> Vec<RunningJvm> {
         // A combined JVM is named after its broker, which comes last.
         let services = self.supervisor.services().into_iter().rev();
         let mut jvms = Vec::from_iter(services.filter_map(|it| {
             Some(RunningJvm { role: it.role, pid: it.pid?, is_ready: it.state == ServiceState::Ready })
         }));
         jvms.dedup_by_key(|it| it.pid);
-        let details = self.resources.last.as_ref().map(|(_, findings)| findings.next).unwrap_or_default();
-        self.run(Job::Sample { jvms, details });
+        jvms
     }
 
     pub(super) fn note_slow_probe(&mut self, now: Moment) {
@@ -104,7 +113,7 @@ impl Node {
     fn slow_disk(&self, now: Moment) -> Option<SlowDisk> {
         let findings = self.resources.findings(now, SLOW_DISK_LASTS)?;
         let path = findings.slow_directory.clone()?;
-        let can_restart = !self.has_unjudged_files && !self.restart_warnings.contains_key(&Role::Kafka);
+        let can_restart = self.restart.allows_stop();
         Some(SlowDisk { path, usage: self.resource_use(now)?, is_busiest: findings.is_busiest, can_restart })
     }
 }

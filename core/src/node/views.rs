@@ -6,6 +6,7 @@ use crate::model::{Moment, Shortage, Switches};
 use crate::space::watch::Findings;
 use crate::supervisor::{NodeView, Supervisor};
 
+use super::certificates::CertificateSeen;
 use super::wiring::Node;
 
 impl Node {
@@ -23,6 +24,11 @@ impl Node {
         &self.space.findings
     }
 
+    /// As of the last examination.
+    pub fn certificates(&self) -> &[CertificateSeen] {
+        &self.certificates.shown
+    }
+
     /// Whether the last run of the combined JVM has only its controller, also while it stops.
     pub fn runs_only_voter(&self) -> bool {
         self.runs_only_voter
@@ -31,12 +37,12 @@ impl Node {
     /// Everything that runs out on this node, or slows it.
     pub fn shortages(&self, now: Moment) -> Vec<Shortage> {
         // A JVM that is down has a reason to wait instead. A cause that two JVMs share is said once.
-        let of_running = self.restart_warnings.iter().filter(|(role, _)| self.supervisor.has_process(**role));
+        let of_running = self.restart.warnings().filter(|(role, _)| self.supervisor.has_process(*role));
         let mut restart = Vec::from_iter(of_running.map(|(_, warning)| warning));
         restart.dedup();
         let mut all = [&self.space.findings.shortages, self.resources.shortages(now)].concat();
         all.extend(self.write_back.risk.shortage());
-        all.extend(restart.into_iter().cloned());
+        all.extend(restart);
         all
     }
 
@@ -54,7 +60,7 @@ impl Node {
     pub fn complete_status_line(&self, now: Moment, config: &Config, view: &mut NodeView) {
         let own = config.this_node().name.as_str();
         let label = |it: &Warning| match it.nodes.iter().all(|node| node == own) {
-            true => it.code.clone(),
+            true => it.code.to_string(),
             false => format!("{} ({})", it.code, it.place()),
         };
         let warnings = self.assessment(now, config, view).warnings;

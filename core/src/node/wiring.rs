@@ -1,6 +1,6 @@
 //! Passes each input to the part that it concerns, and decides which job runs when.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::config::Config;
@@ -10,12 +10,15 @@ use crate::model::{
 use crate::space::reminders::Reminders;
 use crate::supervisor::{Action, Event, FoundRuns, Policy, Probe, Supervisor};
 
+use super::certificates::Certificates;
 use super::damaged::DamagedDocuments;
 use super::messages::{Input, Job, JobKind, Now, Output, Reading, Storage};
 use super::min_insync::LoweredMinimums;
 use super::power_cut::PowerCut;
 use super::presence::PresenceLeader;
 use super::resources::Resources;
+use super::restart::RestartWatch;
+use super::secrets::Secrets;
 use super::space::Space;
 use super::switches::SwitchState;
 use super::write_back::WriteBack;
@@ -23,7 +26,7 @@ use super::write_back::WriteBack;
 /// The time between two [`Input::Tick`]s. The pings for systemd's watchdog depend on it too.
 pub const TICK: Duration = Duration::from_secs(4);
 
-/// What earlier supervisors have left.
+/// What a supervisor finds at its start.
 #[derive(Debug, Default)]
 pub struct Past {
     pub runs: FoundRuns,
@@ -38,9 +41,11 @@ pub struct Past {
     pub runs_only_voter: bool,
     /// The adopted controller was started for an earlier phase of a migration.
     pub has_outdated_controller: bool,
+    /// A file with a secret could not be read.
+    pub lacks_secret: bool,
 }
 
-/// Decides all automatic actions of one node.
+/// Decides the automatic actions of one node.
 #[derive(Debug)]
 pub struct Node {
     pub(super) supervisor: Supervisor,
@@ -52,8 +57,9 @@ pub struct Node {
     pub(super) minimums: LoweredMinimums,
     pub(super) presence_leader: PresenceLeader,
     pub(super) damaged: DamagedDocuments,
-    pub(super) restart_warnings: BTreeMap<Role, Shortage>,
-    pub(super) has_unjudged_files: bool,
+    pub(super) restart: RestartWatch,
+    pub(super) certificates: Certificates,
+    pub(super) secrets: Secrets,
     pub(super) storage: Storage,
     /// The last run of the combined JVM has only its controller, also while it stops.
     pub(super) runs_only_voter: bool,
@@ -84,8 +90,9 @@ impl Node {
             minimums: LoweredMinimums::default(),
             presence_leader: PresenceLeader::default(),
             damaged: DamagedDocuments::default(),
-            restart_warnings: BTreeMap::new(),
-            has_unjudged_files: false,
+            restart: RestartWatch::default(),
+            certificates: Certificates::new(config.this_node().roles.kafka),
+            secrets: Secrets::new(now.moment, past.lacks_secret),
             storage: Storage::of(config),
             runs_only_voter: past.runs_only_voter,
             reminders: Reminders::default(),
@@ -117,13 +124,14 @@ impl Node {
             Input::Timeout => self.handle_timeout(now.moment),
             Input::Tick => self.tick(now.moment),
             Input::Reading(reading) => self.handle_reading(now.moment, reading),
-            Input::Ended(kind) => self.handle_end(kind),
+            Input::Ended(kind) => self.handle_end(now.moment, kind),
             Input::Switch(change) => {
                 self.change_switch(now.moment, change);
                 self.follow_switches(now);
             }
             Input::DocumentsChanged => self.supervisor.read_documents(now.moment),
             Input::ReserveReleased => self.supervisor.reserve_was_released(now.moment),
+            Input::StatusRequested => self.look_at_start_files(now.moment),
         }
         self.settle(now);
     }
@@ -135,13 +143,14 @@ impl Node {
 
     /// When to send [`Input::Timeout`].
     pub fn poll_timeout(&self) -> Option<Moment> {
-        self.supervisor.poll_timeout().into_iter().chain(self.space.next_round).min()
+        [self.supervisor.poll_timeout(), self.space.next_round, self.secrets.next_look].into_iter().flatten().min()
     }
 
     fn handle_event(&mut self, now: Now, event: Event) {
         if let Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) } = &event {
             self.follow_documents(now, *ask, shared);
         }
+        self.watch_certificates(now.moment, &event);
         self.supervisor.handle_event(now.moment, event);
     }
 
@@ -158,11 +167,13 @@ impl Node {
         if self.space.next_round.take_if(|due| *due <= now).is_some() {
             self.watch_space();
         }
+        self.look_for_secrets(now);
         self.supervisor.handle_timeout(now);
     }
 
     fn tick(&mut self, now: Moment) {
         self.refresh_watches(now);
+        self.watch_start_files(now);
         self.remind_of_shortages(now);
         self.restore_minimums(now);
         self.has_changed = true;
@@ -182,17 +193,35 @@ impl Node {
             Reading::Offline(directories) => self.write_back.offline = directories,
             Reading::SlowProbe => self.note_slow_probe(now),
             Reading::LeadsPresences(leads) => self.presence_leader.is_this_node = leads,
-            Reading::RestartWarnings(warnings) => self.restart_warnings = warnings,
-            Reading::UnjudgedFiles(exist) => self.has_unjudged_files = exist,
+            Reading::StartFiles(seen) => {
+                self.restart.note_files(now, seen);
+                self.judge_start_files(now);
+            }
+            Reading::Judgement { role, identity, obstacle } => {
+                self.restart.note_judgement(now, role, &identity, obstacle)
+            }
+            Reading::Certificates(seen) => self.certificates.note_examination(now, seen),
+            Reading::CertificateLoaded { listener, result } => {
+                self.outputs.extend(self.certificates.note_load(now, &listener, result))
+            }
+            Reading::OtherSettings => self.certificates.forget(),
+            Reading::SecretArrived => self.reload_for_secret(now),
         }
     }
 
-    fn handle_end(&mut self, kind: JobKind) {
+    fn handle_end(&mut self, now: Moment, kind: JobKind) {
         self.jobs.remove(&kind);
         match kind {
             JobKind::Resources => self.continue_sampling(),
             JobKind::PowerCut => self.store_judgement(),
-            JobKind::Space | JobKind::MinInsync | JobKind::PresenceLeader | JobKind::Topics => {}
+            JobKind::Certificates => self.continue_with_certificates(now),
+            JobKind::Secrets => self.secrets.note_end_of_look(now),
+            JobKind::Space
+            | JobKind::MinInsync
+            | JobKind::PresenceLeader
+            | JobKind::Topics
+            | JobKind::StartFiles
+            | JobKind::Judgement => {}
         }
     }
 
@@ -250,7 +279,7 @@ impl Node {
         self.outputs.push_back(Output::Action(Action::Announce(notice)));
     }
 
-    pub(super) fn is_running(&self, kind: JobKind) -> bool {
+    pub fn is_running(&self, kind: JobKind) -> bool {
         self.jobs.contains(&kind)
     }
 

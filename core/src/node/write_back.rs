@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::model::{Automatic, Moment, Priority, Role, Shortage};
+use crate::model::{Automatic, Moment, Priority, Role};
 use crate::write_back::mode::Mode;
 use crate::write_back::risk::{Progress, Risk, WriteBackFigures};
 
@@ -85,7 +85,7 @@ impl Node {
     pub(super) fn follow_write_back(&mut self, now: Moment) {
         let has_broker = self.supervisor.has_process(Role::Kafka) && !self.runs_only_voter;
         let mode = has_broker.then(|| self.write_back_mode());
-        let has_slow_disk = self.resources.shortages(now).iter().any(|it| it.code == Shortage::DISK_SLOW);
+        let has_slow_disk = self.resources.has_slow_disk(now);
         let write_back = &mut self.write_back;
         write_back.mode = mode;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Moment, Role, Shortage, size};
+use crate::model::{Code, Moment, Role, Shortage, size};
 
 /// The parallel collector runs out of memory at about 90 %, because it keeps a survivor space empty.
 const FULL_PERCENT: u64 = 85;
@@ -66,7 +66,7 @@ fn warning(role: Role, used: u64, max: u64) -> Shortage {
     let used = size(used);
     let max = size(max);
     Shortage::new(
-        Shortage::HEAP_FULL,
+        Code::HeapFull,
         format!("the heap of {role} stays nearly full after garbage collections: at least {used} of {max}"),
         format!("raise [{role}] heap, and run kafka-node apply"),
     )

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::model::{DeviceRequests, DiskLoad, ProbeTimes, Shortage};
+use crate::model::{Code, DeviceRequests, DiskLoad, ProbeTimes, Shortage};
 
 use super::sample::{Directory, Sample};
 use super::window::{Window, percent, ratio};
@@ -101,7 +101,7 @@ pub(super) fn of_metadata(window: Window) -> Option<Shortage> {
 
 fn shortage(path: &str, time: Duration, harm: &str) -> Shortage {
     Shortage::new(
-        Shortage::DISK_SLOW,
+        Code::DiskSlow,
         format!("a write to {path} takes {} ms, and {harm}", time.as_millis()),
         "run iostat -x 1 and dmesg on that node; replace the disk, raise its limit, or stop what else uses it",
     )

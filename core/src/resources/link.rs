@@ -3,7 +3,7 @@
 //! Both ends of a connection retransmit, whichever direction loses, because acknowledgements get lost too. So all nodes
 //! see one bad link. But only its own node sees it towards most other nodes. Connections of remote clients do not count.
 
-use crate::model::{NodeName, Shortage};
+use crate::model::{Code, NodeName, Shortage};
 
 use super::sample::Segments;
 use super::window::{Window, percent, ratio};
@@ -42,7 +42,7 @@ pub(super) fn packet_loss(window: Window, own: &NodeName, nodes: usize) -> Optio
         _ => (loss(window, own, nodes).filter(|share| *share >= LOSSY)?, "the node's own address".to_owned()),
     };
     Some(Shortage::new(
-        Shortage::PACKET_LOSS,
+        Code::PacketLoss,
         format!(
             "the network link loses packets: {} % of those to or from {connections} are sent again or arrive late",
             percent(share)

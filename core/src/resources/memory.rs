@@ -1,6 +1,6 @@
 //! Decides whether the JVM waits for its memory: for pages from swap, or for garbage collections.
 
-use crate::model::{Role, Shortage, size};
+use crate::model::{Code, Role, Shortage, size};
 
 use super::window::{Window, percent};
 
@@ -20,7 +20,7 @@ pub(super) fn swapping(window: Window) -> Option<Shortage> {
     let faults = window.jvm_rate(|jvm| Some(jvm.major_faults))?.min(pages);
     let text = format!("the JVM has {} in swap, and waits for it {faults:.0} times a second", size(swapped));
     let remedy = "run kafka-node check on that node; free memory, raise the cgroup's memory limit, or lower the heap";
-    (faults >= MANY_FAULTS).then(|| Shortage::new(Shortage::SWAPPING, text, remedy))
+    (faults >= MANY_FAULTS).then(|| Shortage::new(Code::Swapping, text, remedy))
 }
 
 pub(super) fn paused(window: Window) -> Option<f64> {
@@ -30,7 +30,7 @@ pub(super) fn paused(window: Window) -> Option<f64> {
 pub(super) fn long_collections(window: Window, role: Role) -> Option<Shortage> {
     let paused = paused(window).filter(|share| *share >= LONG_PAUSES)?;
     Some(Shortage::new(
-        Shortage::LONG_COLLECTIONS,
+        Code::LongCollections,
         format!("garbage collections stop {role} {} % of the time", percent(paused)),
         format!("raise [{role}] heap, and run kafka-node apply"),
     ))

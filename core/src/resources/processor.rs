@@ -2,7 +2,7 @@
 //!
 //! A machine that is merely busy is not named: the kernel prefers threads that mostly sleep, as those of a broker do.
 
-use crate::model::Shortage;
+use crate::model::{Code, Shortage};
 
 use super::sample::{Processor, Quota};
 use super::window::{Window, percent, ratio};
@@ -40,7 +40,7 @@ pub(super) fn own_load(window: Window) -> Option<Shortage> {
     let own = own_share(window).filter(|share| *share >= OWN_LOAD)?;
     let text = format!("the JVM's own load takes {} % of all cores, and requests wait for one", percent(own));
     let remedy = "spread the load with kafka-node apply balance, or add cores or brokers";
-    wait_for_core(window).is_some().then(|| Shortage::new(Shortage::CPU_STARVED, text, remedy))
+    wait_for_core(window).is_some().then(|| Shortage::new(Code::CpuStarved, text, remedy))
 }
 
 fn limited(window: Window, Quota { cgroup, cores, .. }: &Quota) -> Option<Shortage> {
@@ -51,7 +51,7 @@ fn limited(window: Window, Quota { cgroup, cores, .. }: &Quota) -> Option<Shorta
         return None;
     }
     Some(Shortage::new(
-        Shortage::CPU_STARVED,
+        Code::CpuStarved,
         format!("the cgroup {cgroup} reaches its limit of {cores:.2} cores {} % of the time", percent(exhausted)),
         "raise that limit; for a unit or slice, run systemctl set-property NAME CPUQuota= on that node",
     ))
@@ -61,7 +61,7 @@ fn stolen(window: Window) -> Option<Shortage> {
     let of_all = share(window, |it| it.stolen).filter(|share| *share >= STOLEN_OF_ALL)?;
     let of_wanted = ratio(of_all, of_all + busy(window)?).filter(|share| *share >= STOLEN_OF_WANTED)?;
     Some(Shortage::new(
-        Shortage::CPU_STARVED,
+        Code::CpuStarved,
         format!("the hypervisor steals {} % of the processor time that the machine needs", percent(of_wanted)),
         "see the column st of vmstat 1 on that node; check the machine's CPU credits, or move it to another host",
     ))
@@ -74,7 +74,7 @@ fn crowded_out(window: Window) -> Option<Shortage> {
     let text =
         format!("other programs use {} % of all cores, and the JVM waits {millis:.0} ms for one", percent(others));
     let remedy = "run top on that node, and stop or limit those programs";
-    (others > own).then(|| Shortage::new(Shortage::CPU_STARVED, text, remedy))
+    (others > own).then(|| Shortage::new(Code::CpuStarved, text, remedy))
 }
 
 /// The mean wait in seconds; `None` if threads rarely wait.

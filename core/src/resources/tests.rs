@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{DeviceRequests, NodeFacts, NodeName, ResourceUse, Role, Shortage};
+use crate::model::{Code, DeviceRequests, NodeFacts, NodeName, ResourceUse, Role, Shortage};
 
 use super::sample::{Details, Directory, Jvm, Looks, Quota, Sample, Segments};
 use super::watch::{Findings, Place, Watch};
@@ -282,11 +282,11 @@ fn changing_figures_replace_stored_facts_only_once_a_minute() {
         shortages: vec![Shortage::new(code, at.to_string(), "")],
         ..NodeFacts::default()
     };
-    let stored = facts(0, 1000, Shortage::SWAPPING);
-    assert!(facts(59_000, 19_000, Shortage::SWAPPING).is_like(&stored));
-    assert!(!facts(60_000, 1000, Shortage::SWAPPING).is_like(&stored));
-    assert!(!facts(1, 20_000, Shortage::SWAPPING).is_like(&stored));
-    assert!(!facts(1, 1000, Shortage::DISK_SLOW).is_like(&stored));
+    let stored = facts(0, 1000, Code::Swapping);
+    assert!(facts(59_000, 19_000, Code::Swapping).is_like(&stored));
+    assert!(!facts(60_000, 1000, Code::Swapping).is_like(&stored));
+    assert!(!facts(1, 20_000, Code::Swapping).is_like(&stored));
+    assert!(!facts(1, 1000, Code::DiskSlow).is_like(&stored));
 }
 
 #[test]

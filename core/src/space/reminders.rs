@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{Moment, Priority, Shortage};
+use crate::model::{Code, Moment, Priority, Shortage};
 
 /// The first reminder comes soon, because the topics that grow are only known after a second look.
 const FIRST: Duration = Duration::from_secs(10);
@@ -13,7 +13,7 @@ const OVER: Duration = Duration::from_secs(20);
 
 /// By code.
 #[derive(Debug, Default)]
-pub struct Reminders(BTreeMap<String, Reminder>);
+pub struct Reminders(BTreeMap<Code, Reminder>);
 
 #[derive(Debug)]
 struct Reminder {
@@ -51,7 +51,7 @@ mod tests {
     fn a_shortage_that_flickers_is_named_ever_more_rarely_and_ends_once() {
         let mut reminders = Reminders::default();
         let logged = (0..9000).step_by(10).filter(|second| {
-            let present = (*second < 7000 && second % 100 != 50).then(|| Shortage::new("a", "b", "c"));
+            let present = (*second < 7000 && second % 100 != 50).then(|| Shortage::new("a".into(), "b", "c"));
             !reminders.lines(Moment::from_origin(Duration::from_secs(*second)), present.as_slice()).is_empty()
         });
         assert_eq!(Vec::from_iter(logged), [0, 10, 70, 430, 2590, 6190, 7010]);

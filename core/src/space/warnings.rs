@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Reserve, Shortage, Span, per_second, size};
+use crate::model::{Code, Reserve, Shortage, Span, per_second, size};
 
 use super::disk::Disk;
 use super::growth::Cause;
@@ -19,7 +19,7 @@ pub(super) fn of_disk(disk: &Disk, needed_by: Option<&str>, has_demand: bool, is
     let mut all = Vec::new();
     let left = disk.bytes.time_left();
     if disk.is_nearly_full() || left.is_some() || (has_demand && needed_by.is_some() && disk.may_be_held()) {
-        let code = if disk.is_nearly_full() { Shortage::DISK_FULL } else { Shortage::DISK_FILLS };
+        let code = if disk.is_nearly_full() { Code::DiskFull } else { Code::DiskFills };
         let end = left.filter(|left| left.as_secs() > 0).map(|left| format!(", and is full in about {}", about(left)));
         let (cause, remedy) = cause(disk);
         let room = format!("{} of {} free", size(disk.sample.room()), size(disk.sample.size));
@@ -40,12 +40,12 @@ pub(super) fn of_disk(disk: &Disk, needed_by: Option<&str>, has_demand: bool, is
         let text = format!("{name} can store {} more files{}", disk.sample.free_inodes, end.unwrap_or_default());
         let remedy = "du --inodes -x shows where the files are; a topic with small segments needs a higher \
                       segment.bytes or segment.ms";
-        all.push(Shortage::new(Shortage::DISK_INODES, text, remedy));
+        all.push(Shortage::new(Code::DiskInodes, text, remedy));
     }
     if let Reserve::Released(bytes) = disk.sample.reserve {
         let needed = size(bytes.saturating_mul(2));
         let text = format!("{name} has no reserve, and a broker on it catches up only slowly, until {needed} are free");
-        all.push(Shortage::new(Shortage::RESERVE_RELEASED, text, MAKE_ROOM));
+        all.push(Shortage::new(Code::ReserveReleased, text, MAKE_ROOM));
     }
     all
 }
@@ -59,19 +59,19 @@ pub(super) fn brake_on(quota: Rate) -> Shortage {
     if quota < Rate::CRAWL {
         remedy += "; then restart Java producers, which may otherwise pause for many minutes";
     }
-    Shortage::new(Shortage::BRAKE_ON, text, remedy)
+    Shortage::new(Code::BrakeOn, text, remedy)
 }
 
 pub(super) fn switched_off(disk: &Disk) -> Shortage {
     let text =
         format!("kafka-node would slow the producers for the disk of {}, but the brake only reports", disk.name());
     let remedy = "stop the producers; or let the brake act: kafka-node actions shows why it does not";
-    Shortage::new(Shortage::BRAKE_UNUSED, text, remedy)
+    Shortage::new(Code::BrakeUnused, text, remedy)
 }
 
 pub(super) fn failed(disk: &Disk, failure: &str) -> Shortage {
     let text = format!("kafka-node cannot slow the producers for the disk of {}: {failure}", disk.name());
-    Shortage::new(Shortage::BRAKE_UNUSED, text, "stop the producers; kafka-node disks shows their topics")
+    Shortage::new(Code::BrakeUnused, text, "stop the producers; kafka-node disks shows their topics")
 }
 
 pub(super) fn leaks(disk: &Disk, leak: f64, unheld: &[String]) -> Shortage {
@@ -91,7 +91,7 @@ pub(super) fn leaks(disk: &Disk, leak: f64, unheld: &[String]) -> Shortage {
             .to_owned(),
         _ => format!("stop them, or lower the quota of {}, which the brake has not lowered", unheld.join(", ")),
     };
-    Shortage::new(Shortage::BRAKE_LEAKS, text, remedy)
+    Shortage::new(Code::BrakeLeaks, text, remedy)
 }
 
 /// The end of the sentence, and the remedy.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Moment, Shortage, Span};
+use crate::model::{Code, Moment, Shortage, Span};
 
 use super::mode::Mode;
 
@@ -110,7 +110,7 @@ impl Risk {
     pub fn shortage(&self) -> Option<Shortage> {
         let remedy = "Kafka may not have noticed: read the kernel's log, and replace the disk; or reboot, which empties the \
                       page cache, and then run kafka-node verify --partition for the partitions on that disk";
-        self.write_errors.values().next().map(|text| Shortage::new(Shortage::WRITE_ERROR, text.clone(), remedy))
+        self.write_errors.values().next().map(|text| Shortage::new(Code::WriteError, text.clone(), remedy))
     }
 
     /// Whether kafka-node may sync. A sick disk gets no additional write.

@@ -7,7 +7,7 @@ use kafka_node_core::assessment::{
     assess,
 };
 use kafka_node_core::cluster::safety::verdict::MemberState;
-use kafka_node_core::model::{NodeFacts, Presence, QuorumRole, Role, Shortage};
+use kafka_node_core::model::{Code, NodeFacts, Presence, QuorumRole, Role, Shortage};
 
 const FOLLOWER: MemberState = MemberState::Serving { role: QuorumRole::Follower, zxid: None };
 
@@ -102,8 +102,8 @@ fn the_other_nodes_show_why_a_start_is_held_back() {
 fn three_filling_disks_are_one_line_that_quotes_the_first_to_be_full() {
     let mut seen = cluster();
     for (node, left) in seen.nodes.iter_mut().zip([900, 60, 300]) {
-        let fills = Shortage::new(Shortage::DISK_FILLS, format!("/data is full in {left} s"), "run kafka-node disks");
-        let shortages = vec![fills, Shortage::new(Shortage::BRAKE_ON, "slowed", "")];
+        let fills = Shortage::new(Code::DiskFills, format!("/data is full in {left} s"), "run kafka-node disks");
+        let shortages = vec![fills, Shortage::new(Code::BrakeOn, "slowed", "")];
         node.supervisor = Supervisor::Says(Statement { shortages, seconds_left: Some(left), ..healthy() });
     }
     assert_eq!(
@@ -121,7 +121,7 @@ fn different_errors_stay_apart_and_the_same_certificate_is_said_once() {
         let facts = NodeFacts { trouble, certificate: certificate.clone(), ..NodeFacts::default() };
         node.supervisor = Supervisor::Says(Statement::published(true, "", &facts, seconds(1)));
     }
-    let warnings = vec![Warning::new(Level::Warning, "certificate-expires", "it ends soon", "renew it")];
+    let warnings = vec![Warning::new(Level::Warning, "certificate-expires".into(), "it ends soon", "renew it")];
     seen.nodes[0].supervisor = Supervisor::Says(Statement { warnings, ..healthy() });
     let expected = [
         "n1, n2, n3: certificate-expires: it ends soon",
@@ -146,7 +146,7 @@ fn a_node_without_a_broker_speaks_only_for_itself_and_for_dead_machines() {
 #[test]
 fn two_disks_of_one_node_stay_two_lines() {
     let mut seen = cluster();
-    let shortages = ["/a fills", "/b fills"].map(|text| Shortage::new(Shortage::DISK_FILLS, text, "look")).to_vec();
+    let shortages = ["/a fills", "/b fills"].map(|text| Shortage::new(Code::DiskFills, text, "look")).to_vec();
     seen.nodes[0].supervisor = Supervisor::Says(Statement { shortages, ..healthy() });
     assert_eq!(lines(&seen), ["n1: disk-fills: /a fills", "n1: disk-fills: /b fills"]);
 }
@@ -154,12 +154,12 @@ fn two_disks_of_one_node_stay_two_lines() {
 #[test]
 fn the_worst_comes_first_and_a_planned_wait_is_no_fault() {
     let mut seen = cluster();
-    let warnings = vec![Warning::of_wait("kafka", "lock-held", "it has the lock", true)];
+    let warnings = vec![Warning::of_wait("kafka", Code::LockHeld, "it has the lock", true)];
     seen.nodes[0].supervisor = Supervisor::Says(Statement { warnings, ..healthy() });
     assert_eq!(assess(&seen).level, Level::Good);
     seen.partitions = Some(PartitionCount { all: 9, under_replicated: 3, offline: 1, age: seconds(0) });
     let codes = Vec::from_iter(assess(&seen).warnings.into_iter().map(|it| it.code));
-    assert_eq!(codes, ["offline", "under-replicated", "lock-held"]);
+    assert_eq!(codes, [Code::Offline, Code::UnderReplicated, Code::LockHeld]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::diagnosis::usage::advice::{Advice, Limit};
 use crate::diagnosis::usage::nodes::Disk;
 use crate::diagnosis::usage::topics::{POLICY, RETENTION_BYTES, RETENTION_MS, TopicUse, growing};
 use crate::diagnosis::usage::{self, Usage};
-use crate::model::{MIB, Priority, Reserve, Shortage, Span, size};
+use crate::model::{Code, MIB, Priority, Reserve, Shortage, Span, size};
 use crate::setup::quoted;
 
 use super::Exit;
@@ -156,13 +156,13 @@ fn shortages(usage: &Usage) -> Vec<String> {
     let mut brake = usage.brake.map(|quota| format!("each producer may send {}/s to each broker", amount(quota)));
     for node in &usage.nodes {
         for Shortage { code, text, .. } in &node.shortages {
-            match code.as_str() {
-                Shortage::BRAKE_ON => brake = Some(text.clone()),
+            match code {
+                Code::BrakeOn => brake = Some(text.clone()),
                 _ => lines.push(format!("{code}: {}: {text}", node.name)),
             }
         }
     }
-    lines.extend(brake.map(|text| format!("{}: {text}", Shortage::BRAKE_ON)));
+    lines.extend(brake.map(|text| format!("{}: {text}", Code::BrakeOn)));
     lines
 }
 

@@ -26,7 +26,7 @@ use crate::cluster::store::Store;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::{HIDDEN_PROCESSES, hides_jvm, running};
-use crate::model::{BrokerId, PartitionId, Priority, Role, Shortage, systemd_span};
+use crate::model::{BrokerId, Code, PartitionId, Priority, Role, Shortage, systemd_span};
 use crate::report::{ask, status};
 
 use super::Exit;
@@ -205,8 +205,8 @@ impl Verifier<'_> {
         let store = Store::of(self.config);
         let online = store.presences(BRAKE_LIMIT).await.unwrap_or_default();
         let mut shortages = online.iter().flatten().flat_map(|it| &it.facts.shortages);
-        if let Some(Shortage { code, text, .. }) = shortages.find(|it| it.code == Shortage::BRAKE_ON) {
-            self.note(Shortage::BRAKE_ON, format!("{code}: {text}; these checks are exempt; see kafka-node why"));
+        if let Some(Shortage { code, text, .. }) = shortages.find(|it| it.code == Code::BrakeOn) {
+            self.note(Code::BrakeOn.as_str(), format!("{code}: {text}; these checks are exempt; see kafka-node why"));
         }
         store.close().await;
     }

@@ -1,6 +1,7 @@
 //! What `why` prints for a report and a read of the cluster.
 
 use crate::assessment::{NodeObservation, PartitionCount, Statement, Supervisor};
+use crate::model::Code;
 use crate::report::status::NodeReport;
 
 use super::*;
@@ -76,7 +77,7 @@ fn a_slow_node_leads_with_its_slowdown_and_does_not_blame_the_network() {
     report.waiting_for = serde_json::from_value(reasons).expect("reasons");
     report.node.status = "degraded: in-sync-unread: check the network".to_owned();
     assert_eq!(report.clone().with_slowdown_as_cause(), report);
-    report.shortages = [Shortage::HEAP_FULL, Shortage::DISK_SLOW].map(|code| Shortage::new(code, "", code)).to_vec();
+    report.shortages = [Code::HeapFull, Code::DiskSlow].map(|code| Shortage::new(code.clone(), "", code)).to_vec();
     let report = report.with_slowdown_as_cause();
     assert!(!report.node.status.contains("network"), "{}", report.node.status);
     let text = text_of(&report);
@@ -87,7 +88,7 @@ fn a_slow_node_leads_with_its_slowdown_and_does_not_blame_the_network() {
 #[test]
 fn the_json_has_the_assessment_and_each_kind_of_fact() {
     let mut report = report(true);
-    report.shortages = vec![Shortage::new(Shortage::DISK_FILLS, "/a fills", "look")];
+    report.shortages = vec![Shortage::new(Code::DiskFills, "/a fills", "look")];
     let stuck = Finding::new(Weight::Warn, "stuck", "t-0 is behind", "move it");
     let answer = Answer::new(None, &report, Some(Ok(cluster())), vec![stuck.clone()]);
     let answer = Answer { recover_hint: Some("  help: recover\n".to_owned()), ..answer };

@@ -50,7 +50,7 @@ const ZOOKEEPER_STORES: [(Role, &str, &str); 3] = [
 ];
 
 /// The certificate of one listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListenerCertificate {
     /// The service that has the listener.
     pub role: Role,
@@ -78,7 +78,7 @@ pub struct ListenerCertificate {
 }
 
 /// What names the key store of a certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StoreSource {
     Configuration,
     /// A dynamic setting of the operator overrides the configuration.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::assessment::{self, Assessment, NodeState, NodeVerdict, Observation, Subject, Supervisor, Warning};
+use crate::assessment::{Assessment, NodeState, NodeVerdict, Observation, Subject, Supervisor, Warning};
 use crate::cluster::documents::keys::outsiders;
 use crate::cluster::safety::plain;
 use crate::cluster::safety::verdict::{MemberState, SafetyPolicy, Verdict, judge};
 use crate::diagnosis::Obstacle;
 use crate::logs::COORDINATOR_FAILED;
-use crate::model::{Denial, NodeName, SafetyMessage, SafetyRemark, Shortage};
+use crate::model::{Code, Denial, NodeName, SafetyMessage, SafetyRemark};
 
 use super::ClusterStatus;
 
@@ -33,7 +33,7 @@ impl ClusterStatus<'_> {
         }
         let problems = self.problems();
         seen.warnings
-            .extend(problems.iter().filter(|it| it.code != assessment::UNREAD).filter_map(Warning::of_problem));
+            .extend(problems.iter().filter(|it| it.code != Code::Unread.as_str()).filter_map(Warning::of_problem));
         seen.warnings.extend(self.clocks().iter().map(|text| Warning::of_clock(text)));
         seen.warnings.extend(outsiders(&self.last_known).into_iter().map(Warning::of_key));
         // A presence has no room for all reasons, and may be impossible to write. But a node counts as healthy only
@@ -64,18 +64,18 @@ impl ClusterStatus<'_> {
         let of_node = |text: &str| format!("{name}: {text}");
         if state.is_fault() || *state == NodeState::NoReport {
             let reason = assessment.of_node(name).find(|it| it.subject == Subject::State)?;
-            let key = of_node(if reason.service.is_some() { &reason.code } else { &reason.text });
+            let key = of_node(if reason.service.is_some() { reason.code.as_str() } else { &reason.text });
             return Some(Obstacle::new(&key, &of_node(&format!("{}: {}", state.as_str(), reason.text))));
         }
-        let has = |code: &str| assessment.of_node(name).any(|it| it.code == code);
+        let has = |code: Code| assessment.of_node(name).any(|it| it.code == code);
         // An assessment names no node for a slowdown that all of them have.
         let published = self.last_known.iter().filter(|online| online.node.as_str() == name);
         let mut shortages = published.flat_map(|online| &online.facts.shortages);
         let text = if *state == NodeState::Unknown {
             "its state cannot be read"
-        } else if has(COORDINATOR_FAILED) {
+        } else if has(COORDINATOR_FAILED.into()) {
             "a coordinator has failed: run kafka-node why there"
-        } else if has(Shortage::DISK_SLOW) || shortages.any(|it| it.code == Shortage::DISK_SLOW) {
+        } else if has(Code::DiskSlow) || shortages.any(|it| it.code == Code::DiskSlow) {
             "its disk is slow: run kafka-node why"
         } else {
             return None;

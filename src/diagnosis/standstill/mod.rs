@@ -21,7 +21,7 @@ use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, PartitionId, PartitionSeen, Role, Shortage};
+use crate::model::{BrokerId, Code, PartitionId, PartitionSeen, Role};
 
 /// For all queries, and for the first answer of a broker.
 pub(crate) const LIMIT: Duration = Duration::from_secs(6);
@@ -115,7 +115,7 @@ async fn slow_node(cluster: &Cluster<'_>, patience: Deadline) -> Option<String> 
     {
         return Some(cluster.name(*broker));
     }
-    let sick = online.iter().find(|it| it.facts.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW))?;
+    let sick = online.iter().find(|it| it.facts.shortages.iter().any(|it| it.code == Code::DiskSlow))?;
     Some(sick.node.to_string())
 }
 

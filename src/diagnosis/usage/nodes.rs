@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::model::{DiskUse, NodeFacts, Reserve, Shortage, free_percent};
+use crate::model::{Code, DiskUse, NodeFacts, Reserve, Shortage, free_percent};
 
 use super::topics::{Replicas, has_path};
 
@@ -35,15 +35,15 @@ pub(crate) struct Disk {
 
 impl NodeUse {
     pub(super) fn is_short(&self) -> bool {
-        let codes = [Shortage::DISK_FILLS, Shortage::DISK_FULL, Shortage::DISK_INODES, Shortage::RESERVE_RELEASED];
-        self.shortages.iter().any(|it| codes.contains(&it.code.as_str())) || self.disks.iter().any(Disk::is_full)
+        let codes = [Code::DiskFills, Code::DiskFull, Code::DiskInodes, Code::ReserveReleased];
+        self.shortages.iter().any(|it| codes.contains(&it.code)) || self.disks.iter().any(Disk::is_full)
     }
 
     pub(super) fn lacks_only_inodes(&self) -> bool {
         let has = |code| self.shortages.iter().any(|it| it.code == code);
         let has_room = self.disks.iter().all(|it| it.free_percent() >= FULL_PERCENT);
-        let lacks_inodes = has(Shortage::DISK_INODES) || self.disks.iter().any(Disk::is_full);
-        lacks_inodes && has_room && !has(Shortage::DISK_FILLS)
+        let lacks_inodes = has(Code::DiskInodes) || self.disks.iter().any(Disk::is_full);
+        lacks_inodes && has_room && !has(Code::DiskFills)
     }
 
     /// The disk that runs out first.
@@ -78,8 +78,7 @@ pub(super) fn add_measured(reported: &mut Vec<DiskUse>, measured: Vec<DiskUse>) 
 
 pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Replicas>) -> NodeUse {
     let NodeFacts { disks, log_dirs, mut shortages, .. } = facts.cloned().unwrap_or_default();
-    shortages
-        .retain(|it| ![Shortage::HEAP_FULL, Shortage::RESTART_FAILS].contains(&it.code.as_str()) && !it.is_slowdown());
+    shortages.retain(|it| ![Code::HeapFull, Code::RestartFails].contains(&it.code) && !it.is_slowdown());
     let reported = disks.into_iter().map(
         |DiskUse { paths, size, free, free_inodes_percent, seconds_left, reserve, other_files_grow }| Disk {
             other_files_grow,

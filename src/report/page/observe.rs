@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::assessment::{Level, NodeObservation, Observation, PartitionCount, Statement, Supervisor, UNREAD, Warning};
+use crate::assessment::{Level, NodeObservation, Observation, PartitionCount, Statement, Supervisor, Warning};
 use crate::cluster::safety::verdict::MemberState;
-use crate::model::{QuorumRole, Role};
+use crate::model::{Code, QuorumRole, Role};
 use crate::report::cluster::{ClusterReport, NodeSeen, PartitionCounts};
 use crate::report::status::StatusReport;
 
@@ -14,13 +14,13 @@ pub(super) fn observation(local: &StatusReport, cluster: &ClusterReport, age: Re
     warnings.extend(cluster.clocks.iter().map(|text| Warning::of_clock(text)));
     if let Err(reason) = age {
         let text = format!("the state of the other nodes is unknown: {reason}");
-        warnings.push(Warning::new(Level::Unknown, UNREAD, text, ""));
+        warnings.push(Warning::new(Level::Unknown, Code::Unread, text, ""));
     }
     // This node's report is always newer than the read.
     let age = age.unwrap_or_default().max(Duration::from_millis(1));
     let PartitionCounts { all, under_replicated, offline } = cluster.partitions;
     // If no broker responds, the number of partitions is 0.
-    let knows_partitions = all > 0 || warnings.iter().all(|it| it.code != UNREAD);
+    let knows_partitions = all > 0 || warnings.iter().all(|it| it.code != Code::Unread);
     let mut seen = Observation {
         nodes: cluster.nodes.iter().filter(|node| !node.left).map(|node| of_node(node, cluster, age)).collect(),
         age,

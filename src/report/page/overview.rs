@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::assessment::{self, Assessment, Level, NodeState, NodeVerdict, Subject, Warning, assess, shortages};
 use crate::cluster::documents::lock::Holder;
-use crate::model::{Span, service_label};
+use crate::model::{Code, Span, service_label};
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::figures::DiskFigures;
 use crate::report::status::StatusReport;
@@ -21,7 +21,7 @@ const DISK_HEAD: &str = "Disk used";
 /// What `status --cluster` prints before a restart or reload that a node needs.
 const PENDING: &str = "pending";
 /// These have a tile or a card of their own.
-const SHOWN_ELSEWHERE: [&str; 3] = ["lock-held", "watchdog-off", "resume-awaited"];
+const SHOWN_ELSEWHERE: [Code; 3] = [Code::LockHeld, Code::WatchdogOff, Code::ResumeAwaited];
 
 fn class(level: Level) -> &'static str {
     match level {
@@ -92,13 +92,13 @@ impl<'a> Overview<'a> {
         html.text(capital(&self.assessment.headline)).tag("</h1>\n<ul class=\"reasons\">");
         let is_missing = |it: &&Warning| match it.subject {
             Subject::State => false,
-            Subject::Partitions => it.code == assessment::OFFLINE,
-            Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code.as_str()),
+            Subject::Partitions => it.code == Code::Offline,
+            Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code),
         };
         for (it, help) in Assessment::with_help(&Vec::from_iter(self.assessment.warnings.iter().filter(is_missing))) {
             let place = if it.nodes.is_empty() { String::new() } else { format!("{}: ", it.place()) };
             let help = help.map(|help| format!(". Help: {help}")).unwrap_or_default();
-            html.reason(&it.code, format!("{place}{}{help}", with_service(it)));
+            html.reason(it.code.as_str(), format!("{place}{}{help}", with_service(it)));
         }
         let pending = self.cluster.nodes.iter().filter(|node| node.facts.pending().is_some()).count();
         // Work in progress restarts the nodes itself.
@@ -264,7 +264,7 @@ fn lasting(node: &NodeSeen, state: NodeState) -> Option<String> {
 }
 
 fn with_service(warning: &Warning) -> String {
-    let label = warning.service.as_deref().map(|service| service_label(service, &warning.code, &warning.text));
+    let label = warning.service.as_deref().map(|service| service_label(service, warning.code.as_str(), &warning.text));
     label.unwrap_or_default() + &warning.text
 }
 

@@ -157,7 +157,11 @@ impl EventLoop {
             it.jvms.retain(|jvm| jvm.role != role);
             it.jvms.extend(self.settings.start(role));
         });
-        self.probes.follow(plan::as_running(&self.plan, &running));
+        let plan = plan::as_running(&self.plan, &running);
+        if plan.config != self.probes.plan().config {
+            self.pass(Input::Reading(Reading::OtherSettings));
+        }
+        self.probes.follow(plan);
         self.pass(Input::Reading(Reading::Storage(Storage::of(&self.probes.plan().config))));
     }
 

@@ -8,6 +8,7 @@ use kafka_node_core::node::{Job, Output, Reading, SpaceRound};
 
 use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
+use crate::config::{Config, load_texts};
 use crate::logs::deeds;
 use crate::model::Automatic;
 use crate::model::Priority;
@@ -16,6 +17,7 @@ use crate::resources::sampler::Sampler;
 use crate::runtime::jobs::Kind;
 use crate::runtime::space::Machine;
 use crate::runtime::write_back::WriterChild;
+use crate::runtime::{certificates, signal, start_files};
 use crate::write_back::last_run;
 
 use super::EventLoop;
@@ -39,6 +41,7 @@ impl EventLoop {
             Output::Unwritten(missing) => self.reporter.announce_unwritten(&missing),
             Output::SaveSwitches(switches) => self.watchdog.save(*switches),
             Output::ShowStatus => self.is_status_outdated = true,
+            Output::Reload => signal::reload(),
         }
     }
 
@@ -98,6 +101,40 @@ impl EventLoop {
                     None
                 });
             }
+            Job::ReadStartFiles(jvms) => {
+                let jvms = Vec::from_iter(jvms.into_iter().map(|jvm| (jvm, self.settings.plan(jvm.role))));
+                self.jobs.run(kind, move |results| {
+                    let seen = jvms.iter().filter_map(|(jvm, plan)| Some((*jvm, start_files::read(*jvm, plan)?)));
+                    results.add(Reading::StartFiles(seen.collect()));
+                });
+            }
+            Job::JudgeStartFiles(roles) => {
+                let jvms = Vec::from_iter(roles.into_iter().map(|role| (role, self.settings.plan(role))));
+                self.jobs.run(kind, move |results| {
+                    for judgement in jvms.iter().filter_map(|(role, plan)| start_files::judge(*role, plan)) {
+                        results.add(judgement);
+                    }
+                });
+            }
+            Job::ExamineCertificates => {
+                let running = self.probes.plan();
+                self.jobs.run_task(kind, async move { Some(certificates::examine(&running).await.into()) });
+            }
+            Job::LoadCertificate { listener } => {
+                let running = self.probes.plan();
+                self.jobs.run_task(kind, async move { Some(certificates::load(running, listener).await?.into()) });
+            }
+            Job::LookForSecrets => self.jobs.run(kind, move |results| {
+                if has_secret_arrived(&plan.config) {
+                    results.add(Reading::SecretArrived);
+                }
+            }),
         }
     }
+}
+
+/// Whether a file can be read now that could not for `loaded`. Blocks.
+fn has_secret_arrived(loaded: &Config) -> bool {
+    load_texts(&loaded.origin.texts(), &loaded.origin)
+        .is_ok_and(|now| loaded.unread_secrets().any(|file| now.unread_secrets().all(|it| it.path != file.path)))
 }

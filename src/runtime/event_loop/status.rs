@@ -4,26 +4,28 @@
 //! Effects: a task that completes a report; the wall clock.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use kafka_node_core::node::{CertificateSeen, Input, JobKind};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::assessment::Surroundings;
-use crate::jvm::children::Children;
 use crate::machine::clock::rfc3339_millis;
 use crate::membership::had_replicas;
-use crate::model::{Moment, NodeFacts, Priority, Role, Shortage, UpgradeSeen};
+use crate::model::{Code, Moment, NodeFacts, Priority, Role, Shortage, UpgradeSeen};
 use crate::report::actions;
-use crate::report::figures::{BrokerFigures, PeerFigures};
+use crate::report::figures::{BrokerFigures, CertificateFigures, PeerFigures};
 use crate::report::status::StatusReport;
 use crate::runtime::facts::own_directories;
-use crate::runtime::former::FormerSettings;
 use crate::runtime::old_port::OldPortWatch;
-use crate::runtime::restart_watch::{self, Jvm};
 use crate::supervisor::NodeView;
 use crate::write_back::kernel;
 
 use super::EventLoop;
+
+/// How long a request for the status waits for a look at the files of the JVMs.
+const LOOK_LIMIT: Duration = Duration::from_millis(300);
 
 impl EventLoop {
     /// Answers with the complete report: first collects the known facts, then measures the rest in a separate task.
@@ -44,7 +46,7 @@ impl EventLoop {
         let brokers = Surroundings::of(&self.plan.config, &view).brokers.into_iter();
         report.figures.brokers = brokers.map(|(node, registered)| BrokerFigures { node, registered }).collect();
         report.figures.shared_unread = view.is_shared_unread;
-        report.figures.certificates = self.probes.certificates.figures();
+        report.figures.certificates = self.node.certificates().iter().map(certificate_figures).collect();
         report.figures.response_times = self.probes.response_times();
         report.figures.upgrade = self.probes.upgrade().filter(|upgrade| upgrade.stages > 0);
         report.figures.change = self.probes.change.seen().filter(|change| change.stages > 0);
@@ -53,9 +55,9 @@ impl EventLoop {
         report.figures.brake = self.node.space().brake.quota;
         report.figures.resources = self.node.resource_use(now);
         report.figures.write_back = self.node.write_back_figures(now, kernel::own_delay());
-        let (last_warnings, shortages) = self.node.shortages(now).into_iter().partition(restart_watch::is_warning);
+        let (last_warnings, shortages) = self.node.shortages(now).into_iter().partition(is_about_restart);
         report.shortages = shortages;
-        let warnings = self.restart.ask(&mut self.jobs, running_jvms(&self.children, &self.settings));
+        let warnings = self.restart_warnings_after_look();
         report = report.with_slowdown_as_cause();
         let own_process = i32::try_from(report.node.supervisor_pid).ok().map(|pid| ("kafka-node".to_owned(), pid));
         let jvms = Role::ALL.into_iter().filter_map(|role| Some((role.to_string(), self.children.pid(role)?)));
@@ -68,6 +70,17 @@ impl EventLoop {
             report.assessment = Some(report.assess(&plan.config));
             let _ = answer.send(report);
         });
+    }
+
+    /// `None` if the look takes long, or an earlier one still runs.
+    fn restart_warnings_after_look(&mut self) -> impl Future<Output = Option<Vec<Shortage>>> + use<> {
+        let (request, shortages) = oneshot::channel();
+        let was_looking = self.node.is_running(JobKind::StartFiles);
+        self.pass(Input::StatusRequested);
+        if !was_looking && self.node.is_running(JobKind::StartFiles) {
+            self.awaits_look = Some(request);
+        }
+        async move { Some(timeout(LOOK_LIMIT, shortages).await.ok()?.ok()?.into_iter().filter(is_about_restart).collect()) }
     }
 
     pub(super) fn refresh_voters(&mut self) {
@@ -83,9 +96,6 @@ impl EventLoop {
     pub(super) fn refresh_facts(&mut self) {
         let main_jvm = self.main_jvm();
         self.facts.refresh(&mut self.jobs, main_jvm, Role::ALL.map(|role| self.children.pid(role)), &self.plan);
-        let has_slow_disk =
-            self.node.shortages(self.reporter.clock.now()).iter().any(|it| it.code == Shortage::DISK_SLOW);
-        self.restart.refresh(&mut self.jobs, running_jvms(&self.children, &self.settings), has_slow_disk);
         if let Some(watch) = &mut self.old_port {
             watch.refresh(&mut self.jobs, &self.probes.plan().config);
         }
@@ -108,8 +118,8 @@ impl EventLoop {
         facts.needs_reload = measured.needs_reload;
         facts.former_settings = self.settings.roles();
         facts.old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
-        let warning = self.probes.certificates.figures().into_iter().find_map(|it| it.warning);
-        facts.certificate = warning.map(|it| (it.code, format!("{}; help: {}", it.text, it.remedy)));
+        let warning = self.node.certificates().iter().find_map(|it| it.warning.as_ref());
+        facts.certificate = warning.map(|it| (it.code.to_string(), format!("{}; help: {}", it.text, it.remedy)));
         facts.trouble = self.reporter.trouble();
         facts.loss = self.reporter.loss();
     }
@@ -143,8 +153,15 @@ impl EventLoop {
     }
 }
 
-/// Without those that the configuration no longer has.
-fn running_jvms(children: &Children, settings: &FormerSettings) -> Vec<Jvm> {
-    let jvm = |role| Some(Jvm { role, pid: children.pid(role)?, plan: settings.plan(role) });
-    Role::ALL.into_iter().filter_map(jvm).filter(|jvm| jvm.plan.service(jvm.role).is_some()).collect()
+fn is_about_restart(shortage: &Shortage) -> bool {
+    shortage.code == Code::RestartFails
+}
+
+fn certificate_figures(seen: &CertificateSeen) -> CertificateFigures {
+    CertificateFigures {
+        listener: seen.listener.clone(),
+        expires: seen.expires,
+        problem: seen.problem.map(str::to_owned),
+        warning: seen.warning.clone(),
+    }
 }

@@ -35,10 +35,6 @@ impl Probes {
     pub(super) fn query_member(&mut self, role: Role, run: RunId) -> impl Future<Output = Event> + use<> {
         let (address, response_times) = (self.address(Role::ZooKeeper), Arc::clone(&self.response_times));
         let controllers = self.controllers.clone().or(self.new_controllers.clone());
-        // On a node with a broker, `Probe::InSync` examines the certificates.
-        if !self.plan.config.this_node().roles.kafka {
-            tokio::spawn(self.certificates.clone().look());
-        }
         let member = self.member(role, run);
         async move {
             let begun = Instant::now();
@@ -57,23 +53,18 @@ impl Probes {
     /// Asks whether this node's broker responds.
     pub(super) fn query_broker(&mut self, run: RunId) -> impl Future<Output = Event> + use<> {
         let (connection, response_times) = (self.connections(run).liveness, Arc::clone(&self.response_times));
-        // A broker whose certificate has expired may answer no other probe.
-        let certificates = self.certificates.clone();
         async move {
             let begun = Instant::now();
             let outcome = connection.lock().await.probe(REPLY_LIMIT).await;
-            if certificates.has_looked() {
-                tokio::spawn(certificates.look());
-            }
             record_response_time(&response_times, Role::Kafka, begun);
             Event::Broker { run, outcome }
         }
     }
 
-    /// Asks whether this node's broker is in sync. Then its directories and certificates are examined.
+    /// Asks whether this node's broker is in sync. Then its directories are examined.
     pub(super) fn query_in_sync(&mut self, run: RunId, is_routine: bool) -> impl Future<Output = Event> + use<> {
         let (connection, directories) = (self.connections(run).in_sync, self.directories.clone());
-        let (controllers, certificates) = (self.controllers.clone(), self.certificates.clone());
+        let controllers = self.controllers.clone();
         let session = controllers.is_none().then(|| Arc::clone(&self.session));
         let broker = self.plan.config.this_node().broker;
         async move {
@@ -87,7 +78,6 @@ impl Probes {
                 outcome = controllers.confirm(outcome).await;
             }
             tokio::spawn(directories.look(run, connection));
-            tokio::spawn(certificates.look());
             Event::InSync { run, outcome }
         }
     }

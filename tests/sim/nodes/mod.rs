@@ -12,7 +12,7 @@
 //! `invariants` has the sentences that must hold, and `reach` their exceptions. `KAFKA_NODE_SIM_TRACE=n` prints the
 //! events of every world with that seed.
 //!
-//! Not simulated: network partitions between the JVMs, changes that a broker has copied before they were committed,
+//! Not simulated: a network partition that is partial or spares the clients, changes that a broker has copied before they were committed,
 //! consumers, compaction, a processor or memory that runs out, a log directory that goes offline alone, and the commands
 //! of `apply`, `upgrade` and `disks rescue`. Of `recover`: a rebuild, copies of truncated records, an interrupted
 //! installation, and a node that returns after the command has acted without it.

@@ -175,6 +175,8 @@ pub enum Step {
     Down(usize, Halt, Time),
     /// The node, which is down, never returns.
     Dies(usize),
+    /// For this long, a network partition separates the machine from the other nodes and from all clients.
+    CutOff(usize, Time),
     KillBroker(usize),
     /// The broker gets SIGSTOP, or SIGCONT.
     Freeze(usize),
@@ -189,6 +191,11 @@ pub enum Step {
     /// For this long, the quorum may lose its leader between any two looks.
     Elections(Time),
     Quirk(usize, Quirk),
+    /// A package replaces Java or the jars.
+    Update {
+        node: usize,
+        breaks: bool,
+    },
 
     /// `kafka-node stop`.
     Stop(usize),

@@ -13,7 +13,7 @@ use super::hardware::machine::Machine;
 use super::kafka::quorum::Obstacle;
 use super::reach::{Ending, Loss};
 use super::schedule::{Cluster, Condition, Damage, Halt, NewPartition, Quirk, Step};
-use super::world::{Quirks, Task, World};
+use super::world::{Programs, Quirks, Task, World};
 
 impl World {
     /// A healthy cluster with its partitions. For a story, which has nothing to do after a broken invariant.
@@ -108,6 +108,12 @@ impl World {
 
             Step::Down(node, halt, lasts) => self.go_down(node, halt, lasts),
             Step::Dies(node) => self.hosts[node].is_dead = true,
+            Step::CutOff(node, lasts) => {
+                self.note_fault(node);
+                self.hosts[node].cut_off_until = self.now + lasts;
+                self.end_session_of_supervisor(node);
+                self.check_majority();
+            }
             Step::KillBroker(node) => {
                 self.note_fault(node);
                 self.end_broker(node, ExitStatus::Signal(9));
@@ -129,6 +135,10 @@ impl World {
             }
             Step::Elections(lasts) => self.quorum.restless_until = self.now + lasts,
             Step::Quirk(node, quirk) => self.hosts[node].quirks.add(quirk),
+            Step::Update { node, breaks } => {
+                let programs = &mut self.hosts[node].programs;
+                *programs = Programs { version: programs.version + 1, are_broken: breaks };
+            }
 
             Step::Stop(node) => {
                 self.hosts[node].is_wanted = false;

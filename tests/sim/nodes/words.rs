@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kafka_node_core::assessment::{Assessment, Level, Observation, Statement, Subject, Surroundings, assess};
-use kafka_node_core::model::{QuorumAnswer, Shortage};
+use kafka_node_core::model::{Code, QuorumAnswer};
 use kafka_node_core::space::quota_requests::Brake;
 
 use crate::clock::{SEC, Time};
@@ -27,7 +27,7 @@ pub struct Truth {
     /// By node: its broker did not serve.
     idle: BTreeMap<usize, Time>,
     /// By code: a node found that shortage.
-    short: BTreeMap<String, Time>,
+    short: BTreeMap<Code, Time>,
 }
 
 impl World {
@@ -109,13 +109,15 @@ impl World {
         for (node, verdict) in said.nodes.iter().enumerate() {
             hold!(no_view_says_down_of_a_node_that_runs(view, verdict, now - truth.idle.get(&node).unwrap_or(&0)));
         }
+        let slow_disk = truth.short.get(&Code::DiskSlow).copied().unwrap_or(0);
         for warning in said.warnings.iter().filter(|it| it.level > Level::Note) {
-            let cause = match warning.code.as_str() {
+            let cause = match &warning.code {
                 _ if warning.subject != Subject::Other || warning.level == Level::Unknown => 0,
-                Shortage::BRAKE_ON => truth.braked,
+                Code::BrakeOn => truth.braked,
                 // It lasts for the budget's period, and says so.
-                "budget-exhausted" => continue,
-                Shortage::CLUSTER_OVERLOADED | "withheld" => truth.short.get(Shortage::DISK_SLOW).copied().unwrap_or(0),
+                Code::Other(code) if code == "budget-exhausted" => continue,
+                Code::ClusterOverloaded => slow_disk,
+                Code::Other(code) if code == "withheld" => slow_disk,
                 code => truth.short.get(code).copied().unwrap_or(0),
             };
             hold!(no_warning_outlives_its_cause(view, warning, now - cause.max(truth.troubled)));

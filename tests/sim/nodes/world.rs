@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use kafka_node_core::config::Config;
-use kafka_node_core::model::{Automatic, Moment, Rng, RunId, SessionId};
+use kafka_node_core::model::{Automatic, Code, Moment, Rng, RunId, SessionId};
 use kafka_node_core::node::{Input, RunningJvm};
 use kafka_node_core::resources::sample::Traffic;
 use kafka_node_core::space::quota_requests::Quotas;
@@ -48,6 +48,8 @@ pub struct Host {
     /// Each boot has a page cache of its own.
     pub boots: u64,
     pub is_dead: bool,
+    /// Until then it reaches no other node and no client, and none reaches it.
+    pub cut_off_until: Time,
     /// `recover` has begun a quorum without this node, which has not joined it since.
     pub is_left_out: bool,
 
@@ -58,6 +60,7 @@ pub struct Host {
     pub instance: u32,
     pub guard: Guard,
     pub presence: Option<StoredPresence>,
+    pub programs: Programs,
     pub quirks: Quirks,
     pub obstacle: Option<Obstacle>,
 
@@ -82,6 +85,13 @@ pub struct Host {
     pub removal: Removals,
 }
 
+/// Java and the jars. Only the watch over the next start reads them.
+#[derive(Clone, Copy, Default)]
+pub struct Programs {
+    pub version: u8,
+    pub are_broken: bool,
+}
+
 /// What hinders only kafka-node on one machine.
 #[derive(Default)]
 pub struct Quirks {
@@ -97,7 +107,7 @@ pub struct Quirks {
     pub has_hung_watch: bool,
     pub has_old_presence: bool,
     pub cannot_reach_store: bool,
-    /// Like kafka-node 0.5.0.
+    /// Its presence has no facts.
     pub measures_nothing: bool,
     /// With ZooKeeper, its broker stays the controller whatever it requests.
     pub cannot_resign: bool,
@@ -140,7 +150,7 @@ pub struct Counts {
     pub looks: u32,
     pub brakings: u32,
     /// Of all shortages that a status line has shown.
-    pub codes: BTreeSet<String>,
+    pub codes: BTreeSet<Code>,
     /// The rare cases that the schedule has reached.
     pub reached: BTreeSet<&'static str>,
 }
@@ -209,12 +219,14 @@ impl Host {
             is_shutting_down: false,
             boots: 0,
             is_dead: false,
+            cut_off_until: 0,
             is_left_out: false,
             is_wanted: true,
             process: None,
             instance: 0,
             guard: Guard::default(),
             presence: None,
+            programs: Programs::default(),
             quirks: Quirks::default(),
             obstacle: None,
             member: None,
@@ -318,6 +330,14 @@ impl World {
 
     pub fn living(&self) -> impl Iterator<Item = usize> {
         self.all().filter(|node| !self.hosts[*node].is_dead)
+    }
+
+    pub fn is_cut_off(&self, node: usize) -> bool {
+        self.now < self.hosts[node].cut_off_until
+    }
+
+    pub fn reaches(&self, node: usize, other: usize) -> bool {
+        node == other || !(self.is_cut_off(node) || self.is_cut_off(other))
     }
 
     pub fn is_combined(&self, node: usize) -> bool {

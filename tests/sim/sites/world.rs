@@ -50,8 +50,8 @@ pub struct Node {
     pub paused_until: Time,
     /// Its broker is the only replica in sync of a partition.
     pub has_last_copy: bool,
-    /// Its supervisor takes no challenges, as that of version 0.2.0.
-    pub is_old: bool,
+    /// Its supervisor takes no challenges yet.
+    pub is_unprepared: bool,
     is_off: bool,
     session: i64,
     presence: Option<Presence>,
@@ -322,7 +322,7 @@ impl World {
         self.zxid += 1;
         match &mut self.nodes[other] {
             Node { presence: None, .. } => ChallengeOutcome::Absent,
-            Node { is_old: true, .. } => ChallengeOutcome::Unsupported,
+            Node { is_unprepared: true, .. } => ChallengeOutcome::Unsupported,
             Node { challenge, .. } => ChallengeOutcome::Open(*challenge.get_or_insert(self.zxid)),
         }
     }

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, DiskTrial, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, Shortage, SignalReason, SlowDisk,
+    Automatic, Code, DiskTrial, MIB, Moment, Need, Notice, OthersSeen, ReturnCause, Role, SignalReason, SlowDisk,
     WaitReason,
 };
 use crate::supervisor::event::{Action, Probe};
@@ -85,7 +85,7 @@ impl Returns {
     }
 
     pub(super) fn has_overloaded_others(&self, now: Moment) -> bool {
-        matches!(self.recent(now), Some(ReturnCause::Needed(Need::Suffers { code, .. })) if code != Shortage::PACKET_LOSS)
+        matches!(self.recent(now), Some(ReturnCause::Needed(Need::Suffers { code, .. })) if *code != Code::PacketLoss)
     }
 }
 

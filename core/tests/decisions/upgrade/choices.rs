@@ -1,4 +1,4 @@
-//! What an operator can choose for an upgrade, and what nodes of kafka-node 0.6.0 make of that.
+//! What an operator can choose for an upgrade.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -19,7 +19,7 @@ use crate::config::{Config, Node};
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Moment, NodeName, Presence, Shortage};
+use crate::model::{BrokerId, Code, Moment, NodeName, Presence};
 
 use super::log::{Log, LogError};
 use super::route::Leaders;
@@ -93,7 +93,7 @@ impl Online {
             let entry = latest(&own, &fallback, &node.name).map(|(entry, _)| &entry.value);
             let text = if node.name == me.node { Some(&record) } else { entry };
             let online = text.and_then(|it| presence::parse(node.name.clone(), it.as_bytes(), Duration::ZERO).ok());
-            online.is_some_and(|it| it.facts.shortages.iter().any(|it| it.code == Shortage::DISK_SLOW))
+            online.is_some_and(|it| it.facts.shortages.iter().any(|it| it.code == Code::DiskSlow))
         };
         let spares_slow_disks =
             |brokers: &[BrokerId]| !nodes.iter().any(|node| brokers.contains(&node.broker) && has_slow_disk(node));

@@ -18,12 +18,14 @@ pub struct Family {
 /// It takes too long for `cargo test`.
 pub const WEEK: &str = "ordinary-week";
 
-pub const FAMILIES: [Family; 15] = [
+pub const FAMILIES: [Family; 17] = [
     Family { name: "lost-disks", schedule: lost_disks::pairs, seeds: 36 },
     Family { name: "hasty-recover", schedule: lost_disks::hasty, seeds: 18 },
     Family { name: "slow-disk", schedule: slow_disks::with_further_faults, seeds: 21 },
     Family { name: "runaway-producers", schedule: full_disks::runaway, seeds: 4 },
     Family { name: "silent-broker", schedule: emergencies::silent_broker, seeds: 12 },
+    Family { name: "cut-off", schedule: emergencies::cut_off, seeds: 12 },
+    Family { name: "cut-off-in-a-roll", schedule: emergencies::cut_off_in_a_roll, seeds: 3 },
     Family { name: "power-cut", schedule: emergencies::power_cut, seeds: 12 },
     Family { name: "all-at-once", schedule: emergencies::all_at_once, seeds: 3 },
     Family { name: "full-by-design", schedule: ordinary::full_by_design, seeds: 3 },

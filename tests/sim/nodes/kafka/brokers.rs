@@ -82,20 +82,26 @@ impl World {
     /// The broker gets SIGTERM, and its leaders move. With ZooKeeper its session ends only with its exit.
     pub fn terminate_broker(&mut self, node: usize) {
         let until = self.now + between(&mut self.rng, SEC, 5 * SEC);
-        let is_controlled = self.has_controller() && !self.is_frozen(node);
+        let is_controlled = self.has_controller() && !self.is_frozen(node) && !self.is_cut_off(node);
         let Some(broker) = &mut self.hosts[node].broker else { return };
         let has_served = broker.phase == Phase::Serves;
         let session = broker.session;
         broker.phase = Phase::Stops { until, has_served };
         if self.cluster.kind.is_kraft() {
-            self.close_session(session);
+            self.close_own_session(node, session);
         } else if has_served && is_controlled {
             self.change(|image| image.elect_all(Cause::Leaves(broker_id(node)), false));
         }
     }
 
+    fn close_own_session(&mut self, node: usize, session: SessionId) {
+        if !self.is_cut_off(node) {
+            self.close_session(session);
+        }
+    }
+
     fn close_logs(&mut self, node: usize, session: SessionId) {
-        self.close_session(session);
+        self.close_own_session(node, session);
         let machine = &mut self.hosts[node].machine;
         machine.sync();
         machine.directories.iter_mut().for_each(|directory| directory.clean_stop = Some(session));
@@ -121,7 +127,8 @@ impl World {
 
     pub fn has_controller(&self) -> bool {
         let Some(image) = self.readable() else { return false };
-        let mut brokers = self.hosts.iter().filter_map(|it| it.broker.as_ref());
+        let mut brokers =
+            self.all().filter(|node| !self.is_cut_off(*node)).filter_map(|node| self.hosts[node].broker.as_ref());
         // With ZooKeeper, a controller that stops does no more work, but resigns only when it exits.
         let works = |broker: &Broker| !broker.is_frozen && !matches!(broker.phase, Phase::Stops { .. });
         self.cluster.kind.is_kraft() || brokers.any(|broker| Some(broker.session) == image.controller && works(broker))
@@ -189,7 +196,7 @@ impl World {
 
     /// Moves the leaders back to this broker.
     pub fn prefer(&mut self, node: usize) {
-        if self.has_controller() && self.serves(node) {
+        if self.has_controller() && self.serves(node) && !self.is_cut_off(node) {
             self.change(|image| image.prefer(broker_id(node)));
         }
     }
@@ -198,8 +205,9 @@ impl World {
     fn expire_session(&mut self, node: usize) {
         let Some(session) = self.readable().and_then(|image| image.sessions[node]) else { return };
         let timeout = if self.cluster.kind.is_kraft() { KRAFT_SESSION } else { ZOOKEEPER_SESSION };
+        let is_heard = !self.is_cut_off(node);
         let it = &mut self.hosts[node];
-        if it.broker.as_ref().is_some_and(|broker| broker.session == session && !broker.is_frozen) {
+        if is_heard && it.broker.as_ref().is_some_and(|broker| broker.session == session && !broker.is_frozen) {
             it.heartbeat = self.now;
         } else if self.now >= it.heartbeat.max(self.quorum.elected) + timeout && self.rng.chance(30) {
             self.close_session(session);
@@ -211,7 +219,7 @@ impl World {
         if self.is_stalled(node) {
             return;
         }
-        let is_free = self.readable().is_some_and(|image| image.sessions[node].is_none());
+        let is_free = self.readable_by(node).is_some_and(|image| image.sessions[node].is_none());
         let is_kraft = self.cluster.kind.is_kraft();
         let next = match phase {
             Phase::Loads { until } if until <= self.now => {
@@ -220,7 +228,7 @@ impl World {
                 }
                 Phase::Registers
             }
-            Phase::Registers if is_free || (!is_kraft && self.readable().is_some()) => {
+            Phase::Registers if is_free || (!is_kraft && self.readable_by(node).is_some()) => {
                 self.register(node, session);
                 self.send(0, node, Event::Session { run, session });
                 let slow = std::mem::take(&mut self.hosts[node].slow_recovery);
@@ -290,7 +298,9 @@ impl World {
     /// high watermark, and truncates its copy.
     fn fetch_metadata(&mut self, node: usize) -> Result<(), Broken> {
         let (Some(broker), Some(log)) = (&self.hosts[node].broker, &self.quorum.log) else { return Ok(()) };
-        if !self.cluster.kind.is_kraft() || self.quorum.leader.is_none() || matches!(broker.phase, Phase::Loads { .. })
+        if !self.cluster.kind.is_kraft()
+            || self.readable_by(node).is_none()
+            || matches!(broker.phase, Phase::Loads { .. })
         {
             return Ok(());
         }
@@ -316,7 +326,8 @@ impl World {
         let Some(image) = self.readable() else { return };
         let order = (first..self.hosts.len()).chain(0..first);
         if image.controller.is_none() {
-            let mut candidates = order.clone().filter(|node| self.serves(*node) && !self.is_frozen(*node));
+            let mut candidates =
+                order.clone().filter(|node| self.serves(*node) && !self.is_frozen(*node) && !self.is_cut_off(*node));
             let Some(session) = candidates.find_map(|node| image.sessions[node]) else { return };
             self.change(|image| image.controller = Some(session));
         }

@@ -58,6 +58,10 @@ impl World {
         self.quorum.leader.and(self.image())
     }
 
+    pub fn readable_by(&self, node: usize) -> Option<&Image> {
+        self.readable().filter(|_| !self.is_cut_off(node))
+    }
+
     pub fn sight(&self, node: usize) -> Option<Sight> {
         self.hosts[node].obstacle.as_ref().filter(|it| self.now < it.until).map(|it| it.sight)
     }
@@ -83,8 +87,13 @@ impl World {
         it.machine.state.has_run_member = true;
     }
 
-    /// A member in its own JVM has its own disk.
+    /// Whether the other members reach it.
     pub fn listens(&self, node: usize) -> bool {
+        self.member_works(node) && !self.is_cut_off(node)
+    }
+
+    /// A member in its own JVM has its own disk.
+    fn member_works(&self, node: usize) -> bool {
         let shares_trouble = self.is_combined(node) && (self.is_stalled(node) || self.is_frozen(node));
         self.hosts[node].member.as_ref().is_some_and(|member| member.listens_from <= self.now) && !shares_trouble
     }
@@ -113,12 +122,17 @@ impl World {
     pub fn member_answer(&self, node: usize) -> QuorumAnswer {
         match self.quorum.leader {
             _ if self.is_combined(node) && self.is_frozen(node) => QuorumAnswer::TimedOut,
-            _ if !self.listens(node) => QuorumAnswer::Refused,
+            _ if !self.member_works(node) => QuorumAnswer::Refused,
+            _ if self.is_cut_off(node) => QuorumAnswer::NotServing,
             None => QuorumAnswer::NotServing,
             Some(leader) if leader == node => QuorumAnswer::Serving(QuorumRole::Leader),
             Some(_) if self.votes(node, self.image()) => QuorumAnswer::Serving(QuorumRole::Follower),
             Some(_) => QuorumAnswer::NotVoter,
         }
+    }
+
+    pub fn member_answer_to(&self, asker: usize, node: usize) -> QuorumAnswer {
+        if self.reaches(asker, node) { self.member_answer(node) } else { QuorumAnswer::TimedOut }
     }
 
     pub fn check_majority(&mut self) {

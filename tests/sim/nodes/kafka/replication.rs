@@ -57,7 +57,7 @@ impl World {
     }
 
     fn session_if_informed(&self, node: usize) -> Option<SessionId> {
-        let broker = self.hosts[node].broker.as_ref()?;
+        let broker = self.hosts[node].broker.as_ref().filter(|_| !self.is_cut_off(node))?;
         (broker.is_informed && broker.phase == Phase::Serves && !broker.is_frozen).then_some(broker.session)
     }
 

@@ -54,7 +54,7 @@ impl World {
     pub fn reaches_store(&self, node: usize) -> bool {
         let needed = if self.hosts.len() < 3 { 1 } else { 2 };
         let has_replicas = self.all().filter(|it| self.works(*it)).count() >= needed;
-        let works = self.readable().is_some() && (has_replicas || !self.cluster.kind.is_kraft());
+        let works = self.readable_by(node).is_some() && (has_replicas || !self.cluster.kind.is_kraft());
         works && !self.hosts[node].quirks.cannot_reach_store
     }
 
@@ -122,8 +122,8 @@ impl World {
     pub fn challenge(&mut self, other: usize) -> ChallengeOutcome {
         match &self.hosts[other].process {
             _ if self.stored(other).is_none() => ChallengeOutcome::Absent,
-            Some(_) => ChallengeOutcome::Open(self.unique() as i64),
-            None => ChallengeOutcome::Open(self.hosts[other].instance.into()),
+            Some(_) if !self.is_cut_off(other) => ChallengeOutcome::Open(self.unique() as i64),
+            Some(_) | None => ChallengeOutcome::Open(self.hosts[other].instance.into()),
         }
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kafka_node_core::cluster::documents::presence::OVERDUE;
 use kafka_node_core::model::Role;
-use kafka_node_core::node::{Input, Job, JobKind, Reading, RunningJvm};
+use kafka_node_core::node::{Input, Job, JobKind, Obstacle, Reading, RunningJvm, StartFiles, WatchedJvm};
 use kafka_node_core::resources::sample::{Directory, Jvm, Looks, Sample};
 use kafka_node_core::write_back::cut::{Aftermath, Traces};
 use kafka_node_core::write_back::last_run::LastRun;
@@ -14,11 +14,12 @@ use crate::clock::{MS, SEC, Time, to_duration};
 use crate::invariants::Broken;
 use crate::nodes::hardware::page_cache::{DIRTY_EXPIRES, WRITEBACK_INTERVAL};
 use crate::nodes::schedule::path;
-use crate::nodes::world::{Task, World};
+use crate::nodes::world::{Programs, Task, World};
 
 /// The looks at the broker's threads in a second, and the time between two.
 const LOOKS: u32 = 8;
 const LOOK_PAUSE: Time = 125 * MS;
+const JAVA_JUDGES: Time = 2 * SEC;
 
 impl World {
     pub fn run_job(&mut self, node: usize, job: Job) -> Result<(), Broken> {
@@ -41,10 +42,32 @@ impl World {
                 self.hosts[node].machine.state.last_run.is_unjudged = false;
                 self.end_job(node, kind, None);
             }
-            // No command lowers a minimum here, and kafka-node's own topics have no records.
-            Job::RestoreMinInsync(_) | Job::MovePresenceLeader | Job::MaintainTopics(_) => {
-                self.end_job(node, kind, None)
+            Job::ReadStartFiles(jvms) => {
+                let version = self.hosts[node].programs.version;
+                let files = |jvm: WatchedJvm| StartFiles::Present { identity: vec![version], are_of_start: jvm.is_new };
+                let seen = jvms.into_iter().map(|jvm| (jvm, files(jvm)));
+                self.end_job(node, kind, Some(Reading::StartFiles(seen.collect())));
             }
+            Job::JudgeStartFiles(roles) => {
+                let Programs { version, are_broken } = self.hosts[node].programs;
+                for role in roles {
+                    let obstacle =
+                        are_broken.then(|| Obstacle { cause: "a jar is damaged".into(), remedy: String::new() });
+                    self.deliver(
+                        JAVA_JUDGES,
+                        node,
+                        Input::Reading(Reading::Judgement { role, identity: vec![version], obstacle }),
+                    );
+                }
+                self.deliver(JAVA_JUDGES, node, Input::Ended(kind));
+            }
+            // No command lowers a minimum here, kafka-node's own topics have no records, and there is no TLS and no secret.
+            Job::RestoreMinInsync(_)
+            | Job::MovePresenceLeader
+            | Job::MaintainTopics(_)
+            | Job::ExamineCertificates
+            | Job::LoadCertificate { .. }
+            | Job::LookForSecrets => self.end_job(node, kind, None),
         }
         Ok(())
     }

@@ -53,13 +53,14 @@ impl World {
     }
 
     fn reply(&mut self, node: usize, probe: Probe, delay: Time) -> Result<Option<Event>, Broken> {
-        let has_quorum = self.readable().is_some();
+        let has_quorum = self.readable_by(node).is_some();
         Ok(Some(match probe {
             Probe::Preflight { role } => Event::Preflight { role, outcome: self.preflight(node, role)? },
             Probe::QuorumMember { run, .. } => Event::QuorumMember { run, outcome: self.member_answer(node) },
             Probe::Ensemble => {
                 let others = (0..self.cluster.voters).filter(|other| *other != node);
-                let peers = others.map(|other| PeerView { name: name(other), answer: self.member_answer(other) });
+                let peers =
+                    others.map(|other| PeerView { name: name(other), answer: self.member_answer_to(node, other) });
                 Event::Ensemble { view: EnsembleView { peers: peers.collect(), session: false } }
             }
             Probe::Registration { ask } => Event::Registration { ask, outcome: self.registration(node) },
@@ -68,7 +69,7 @@ impl World {
             }
             Probe::Renew { ask, session } if has_quorum => Event::Fence { ask, outcome: self.renew(node, session) },
             Probe::Broker { run } => Event::Broker { run, outcome: self.broker_answer(node) },
-            Probe::InSync { run } if self.serves(node) && !self.is_frozen(node) => {
+            Probe::InSync { run } if self.serves(node) && !self.is_frozen(node) && !self.is_cut_off(node) => {
                 Event::InSync { run, outcome: InSyncOutcome::Seen(self.count_partitions(node)) }
             }
             Probe::Progress { role, run } => Event::Progress { role, run, progress: self.progress(node, role) },
@@ -85,11 +86,11 @@ impl World {
                 Event::DiskTrial { ask, is_slow: self.fails_trial(node, &trial) }
             }
             Probe::Machines { ask, nodes } => {
-                let answer = |other: &NodeName| match self.hosts[self.index_of(other)].has_power {
+                let answer = |other: usize| match self.hosts[other].has_power && self.reaches(node, other) {
                     true => MachineAnswer::Responds,
                     false => MachineAnswer::Silent,
                 };
-                Event::Machines { ask, answers: nodes.iter().map(answer).collect() }
+                Event::Machines { ask, answers: nodes.iter().map(|it| answer(self.index_of(it))).collect() }
             }
             Probe::Challenge { ask, node: other } if has_quorum => {
                 Event::Challenge { ask, outcome: self.challenge(self.index_of(&other)) }
@@ -132,7 +133,7 @@ impl World {
 
     /// A KRaft broker waits until its former session has ended.
     fn registration(&self, node: usize) -> RegistrationOutcome {
-        match self.readable().map(|image| image.sessions[node]) {
+        match self.readable_by(node).map(|image| image.sessions[node]) {
             _ if self.cluster.kind.is_kraft() => RegistrationOutcome::Absent,
             None => RegistrationOutcome::Unreadable("no quorum".into()),
             Some(None) => RegistrationOutcome::Absent,
@@ -234,11 +235,12 @@ impl World {
 
     /// A broker fetches the metadata as often as it renews its session.
     fn fetches(&self, node: usize) -> Option<FetchReport> {
-        let leader = self.quorum.leader?;
+        let leader = self.quorum.leader.filter(|leader| self.reaches(node, *leader))?;
         let last_fetch = |other: usize| {
             // A broker fetches metadata before it may register.
             let registers =
-                self.hosts[other].broker.as_ref().is_some_and(|it| it.phase == Phase::Registers && !it.is_frozen);
+                self.hosts[other].broker.as_ref().is_some_and(|it| it.phase == Phase::Registers && !it.is_frozen)
+                    && !self.is_cut_off(other);
             let heartbeat = if registers { self.now } else { self.hosts[other].heartbeat };
             (name(other), (heartbeat >= self.quorum.elected).then(|| to_duration(self.now - heartbeat)))
         };
@@ -249,9 +251,9 @@ impl World {
         })
     }
 
-    fn members_seen(&self) -> Vec<MemberSeen> {
+    fn members_seen(&self, asker: usize) -> Vec<MemberSeen> {
         let member = |voter: usize| {
-            let state = match self.member_answer(voter) {
+            let state = match self.member_answer_to(asker, voter) {
                 QuorumAnswer::Serving(role) => MemberState::Serving { role, zxid: Some(1 << 32) },
                 QuorumAnswer::NotServing | QuorumAnswer::NotVoter => MemberState::NotServing,
                 _ => MemberState::Silent,
@@ -264,7 +266,8 @@ impl World {
     /// The cluster as `node` reads it. Without a quorum, KRaft brokers respond with their last metadata.
     pub fn snapshot(&self, node: usize) -> ClusterSnapshot {
         let is_kraft = self.cluster.kind.is_kraft();
-        let responds = self.all().any(|it| self.serves(it) && !self.is_frozen(it));
+        let responds = !self.is_cut_off(node)
+            && self.all().any(|it| self.serves(it) && !self.is_frozen(it) && self.reaches(node, it));
         let image = if is_kraft { self.image() } else { self.readable() };
         let (Some(image), true) = (image, responds) else {
             return ClusterSnapshot { unread: vec!["no response".to_owned()], ..ClusterSnapshot::default() };
@@ -288,7 +291,7 @@ impl World {
             brokers: self.all().map(broker).collect(),
             controller: if is_kraft { self.quorum.leader } else { of_zookeeper }.map(broker_id),
             topics: image.partitions.iter().map(topic).collect(),
-            members: self.members_seen(),
+            members: self.members_seen(node),
             nodes: self.all().filter(|it| *it != node).map(other).collect(),
             ..ClusterSnapshot::default()
         }
@@ -298,7 +301,7 @@ impl World {
     fn look_at_others(&self, node: usize, delay: Time) -> OthersSeen {
         let config = &self.hosts[node].config;
         let own = name(node);
-        let of_quorum = if self.is_combined(node) { need_of_quorum(config, &self.members_seen()) } else { None };
+        let of_quorum = if self.is_combined(node) { need_of_quorum(config, &self.members_seen(node)) } else { None };
         let holder = self.documents.lock.holders.iter().find(|it| it.node != own.as_str());
         let of_lock = holder.map(|holder| Need::Stops(NodeName::new(holder.node.clone())));
         let of_roll = self.documents.roll.as_ref().and_then(|roll: &RollDoc| need_of_roll(roll, &own));

@@ -178,6 +178,7 @@ impl World {
                 Output::Announce(_, text) | Output::Log(_, text) => self.log(node, || text),
                 Output::Unwritten(missing) => self.counts.unwritten.push(missing),
                 Output::SaveSwitches(switches) => self.hosts[node].machine.state.switches = *switches,
+                Output::Reload => unreachable!("no secret is missing"),
                 Output::ShowStatus => self.counts.codes.extend(self.shortages(node).into_iter().map(|it| it.code)),
             }
         }
@@ -293,7 +294,7 @@ impl World {
     fn resign_controller(&mut self, node: usize) {
         let host = &self.hosts[node];
         let session = host.broker.as_ref().map(|broker| broker.session);
-        if !host.quirks.cannot_resign && self.readable().is_some_and(|image| image.controller == session) {
+        if !host.quirks.cannot_resign && self.readable_by(node).is_some_and(|image| image.controller == session) {
             self.change(|image| image.controller = None);
         }
     }

@@ -116,7 +116,7 @@ impl Models<'_> {
     fn fetch(&mut self) -> Result<MetadataLog, ClusterView> {
         self.world.disturb_quorum("had an election within a survey");
         let log = match self.world.sight(self.node) {
-            None => self.world.quorum.leader.and(self.world.quorum.log.clone()),
+            None => self.world.readable_by(self.node).and(self.world.quorum.log.clone()),
             Some(Sight::LoneLeader) => self.world.hosts[self.node].obstacle.as_ref().and_then(|it| it.log.clone()),
             Some(Sight::UnreadableLoneLeader | Sight::Unreadable | Sight::Denied) => None,
         };
@@ -166,11 +166,13 @@ impl Sources for Models<'_> {
 
     async fn find_leader(&mut self, _: Duration) -> Result<(), ClusterView> {
         let world = &self.world;
-        if world.quorum.leader.is_some() || self.is_leader_deserted() {
+        if world.readable_by(self.node).is_some() || self.is_leader_deserted() {
             Ok(())
         } else if world.is_combined(self.node) {
             Err(ClusterView::NoQuorum)
-        } else if world.cluster.kind.is_kraft() && world.all().any(|node| world.listens(node)) {
+        } else if world.cluster.kind.is_kraft()
+            && world.all().any(|node| world.listens(node) && world.reaches(self.node, node))
+        {
             Err(ClusterView::Leaderless)
         } else {
             Err(self.unreadable())
@@ -210,7 +212,9 @@ impl Sources for Models<'_> {
 
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]) {
         for LostReplica { state, running, others, .. } in lost {
-            for other in state.replicas.iter().copied().filter(|other| *other != broker_id(self.node)) {
+            let is_asked =
+                |other: &BrokerId| *other != broker_id(self.node) && self.world.reaches(self.node, node_of(*other));
+            for other in state.replicas.iter().copied().filter(is_asked) {
                 others.extend(self.world.told_end(self.node, node_of(other), state).map(|end| (other.0, end)));
                 if self.world.serves(node_of(other)) {
                     running.insert(other);
@@ -220,9 +224,10 @@ impl Sources for Models<'_> {
     }
 
     async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned {
+        let reached = brokers.iter().copied().filter(|other| self.world.reaches(self.node, node_of(*other)));
         Returned {
-            marks: brokers.iter().filter_map(|other| Some((*other, self.world.told_mark(node_of(*other))?))).collect(),
-            running: brokers.iter().copied().filter(|other| self.world.serves(node_of(*other))).collect(),
+            marks: reached.clone().filter_map(|other| Some((other, self.world.told_mark(node_of(other))?))).collect(),
+            running: reached.filter(|other| self.world.serves(node_of(*other))).collect(),
         }
     }
 

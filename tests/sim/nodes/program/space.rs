@@ -164,7 +164,7 @@ impl Site for At<'_> {
     }
 
     fn change(&mut self, change: Change) -> Result<(), String> {
-        if self.world.readable().is_none() {
+        if self.world.readable_by(self.node).is_none() {
             return Err("no quorum".to_owned());
         }
         let steps = change.steps(self.quotas(), self.world.wall_clock(self.node, self.world.now) / 1000);

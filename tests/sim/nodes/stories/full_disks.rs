@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kafka_node_core::model::{GIB, MIB, Rng, Shortage};
+use kafka_node_core::model::{Code, GIB, MIB, Rng};
 use kafka_node_core::space::quota_requests::{Brake, Entity, OWN_CLIENT, Quotas, Rate, steps};
 use kafka_node_core::space::reserve::Found;
 
@@ -76,7 +76,7 @@ fn all_live(world: &World) -> bool {
     dead_and_brakings(world).0 == 0
 }
 
-fn says(world: &World, node: usize, code: &str, words: &str) -> bool {
+fn says(world: &World, node: usize, code: Code, words: &str) -> bool {
     world.shortages(node).iter().any(|it| it.code == code && format!("{} {}", it.text, it.remedy).contains(words))
 }
 
@@ -116,9 +116,9 @@ fn the_heaviest_wait_and_write_again_within_two_minutes() {
         let mut world = runaway(seed, 2);
         world.go(&family::operators_quotas(&mut Rng::new(seed)));
         world.go(&[Produce(Client::java("light", "orders", 20 * 1024)), Pass(30 * SEC)]);
-        assert!(says(&world, 0, Shortage::DISK_FILLS, "orders (4.0 MB/s)") && !world.quotas.is_braked(), "{world}");
+        assert!(says(&world, 0, Code::DiskFills, "orders (4.0 MB/s)") && !world.quotas.is_braked(), "{world}");
         world.wait(370 * SEC);
-        assert!(world.all().all(|node| says(&world, node, Shortage::BRAKE_ON, "16 kB/s")), "{world}");
+        assert!(world.all().all(|node| says(&world, node, Code::BrakeOn, "16 kB/s")), "{world}");
         make_room(&mut world, 105 * SEC);
         let written = written_in(&mut world, 20 * SEC);
         for (producer, written) in world.clients.producers.iter().zip(written) {
@@ -163,9 +163,9 @@ fn the_switch_lifts_the_brake_and_then_the_brokers_die() {
     world.go(&[WatchdogOff(0), WatchdogOff(1), WatchdogOff(2), Pass(20 * SEC)]);
     assert!(!world.quotas.is_braked(), "{world}");
     world.wait(100 * SEC);
-    assert!(dead_and_brakings(&world).0 > 0 && world.counts.codes.contains(Shortage::BRAKE_UNUSED), "{world}");
+    assert!(dead_and_brakings(&world).0 > 0 && world.counts.codes.contains(&Code::BrakeUnused), "{world}");
     let full = world.all().find(|node| world.hosts[*node].has_had_full_disk).unwrap();
-    assert!(says(&world, full, Shortage::DISK_FULL, "kafka-node disks rescue"), "{world}");
+    assert!(says(&world, full, Code::DiskFull, "kafka-node disks rescue"), "{world}");
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn a_rescue_holds_in_spite_of_the_switch_until_there_is_room() {
 fn a_rescue_ends_with_less_room_than_the_whole_reserve_needs() {
     let mut world = rescued_with(0, 100 * GIB, 127 * MIB, MIB / 2);
     world.wait(MIN);
-    assert!(says(&world, 0, Shortage::RESERVE_RELEASED, "512"), "{world}");
+    assert!(says(&world, 0, Code::ReserveReleased, "512"), "{world}");
     world.hosts.iter_mut().for_each(|it| it.disks[0].size += 1400 * MIB);
     world.wait(2 * MIN);
     assert!(written_in(&mut world, MIN).iter().all(|bytes| *bytes > 12 * MIB), "{world}");
@@ -231,10 +231,7 @@ fn one_full_disk_is_spared_but_not_the_second() {
     assert_eq!(dead_and_brakings(&world), (1, 0), "{world}");
     world.wait(15 * MIN);
     assert_eq!(dead_and_brakings(&world), (1, 1), "{world}");
-    assert!(
-        says(&world, 2, Shortage::BRAKE_ON, "") && says(&world, 1, Shortage::DISK_FULL, "partition orders-"),
-        "{world}"
-    );
+    assert!(says(&world, 2, Code::BrakeOn, "") && says(&world, 1, Code::DiskFull, "partition orders-"), "{world}");
     // The node that has set the brake never returns.
     world.drop_supervisor(1);
     world.hosts[1].disks[0].size = LARGE;
@@ -289,7 +286,7 @@ fn replicas_that_catch_up_brake_no_producer() {
     world.go(&[Step::Preload("archive", 20 * GIB, 0)]);
     world.change(|image| image.partitions[4].state.replicas.extend([broker_id(1), broker_id(2)]));
     world.wait(100 * SEC);
-    assert!(world.counts.brakings == 0 && says(&world, 1, Shortage::DISK_FULL, "archive"), "{world}");
+    assert!(world.counts.brakings == 0 && says(&world, 1, Code::DiskFull, "archive"), "{world}");
 }
 
 #[test]
@@ -299,7 +296,7 @@ fn other_files_brake_no_producer() {
         world.hosts.iter_mut().for_each(|it| it.disks[0].other_files += 4 * MIB);
         world.wait(SEC);
     }
-    assert!(world.counts.brakings == 0 && says(&world, 0, Shortage::DISK_FULL, "other files"), "{world}");
+    assert!(world.counts.brakings == 0 && says(&world, 0, Code::DiskFull, "other files"), "{world}");
     // The producers would fill the rest.
     world.wait(30 * SEC);
     assert!(world.quotas.is_braked(), "{world}");
@@ -312,7 +309,7 @@ fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
     world.quotas.edit().remove(&Entity::client("p1"));
     let nameless = Client { library: Library::Nameless, ..Client::java("", "orders", MIB / 10) };
     world.go(&[SetQuota(Entity::client("p0"), 5e4), Produce(nameless), Pass(MIN)]);
-    assert!(["of orders", "\"p0\""].iter().all(|words| says(&world, 0, Shortage::BRAKE_LEAKS, words)), "{world}");
+    assert!(["of orders", "\"p0\""].iter().all(|words| says(&world, 0, Code::BrakeLeaks, words)), "{world}");
     make_room(&mut world, 400 * SEC);
     assert_eq!(*world.quotas.values(), [(Entity::client("p0"), 5e4)].into(), "{world}");
 }
@@ -321,7 +318,7 @@ fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
 fn a_slow_fill_by_many_light_producers_is_held_for_longer_than_it_would_have_lasted() {
     let mut world = with_small_buffers(filling(&cluster(0, LARGE), 0, GIB, 50, MIB));
     world.wait(25 * MIN);
-    assert!(dead_and_brakings(&world) == (0, 1) && world.counts.codes.contains(Shortage::BRAKE_LEAKS), "{world}");
+    assert!(dead_and_brakings(&world) == (0, 1) && world.counts.codes.contains(&Code::BrakeLeaks), "{world}");
 }
 
 #[test]
@@ -477,7 +474,7 @@ fn a_topic_that_needs_every_replica_stalls_no_busier_one() {
     let mut world = filling(&cluster, 0, 480 * MIB, 2, 4 * MIB);
     world.hosts[1..].iter_mut().for_each(|it| it.disks[0].size = LARGE);
     world.go(&[Produce(Client::java("canary", "audit", 20 * 1024)), Pass(90 * SEC)]);
-    assert!(says(&world, 0, Shortage::DISK_FILLS, "the partition audit-"), "{world}");
+    assert!(says(&world, 0, Code::DiskFills, "the partition audit-"), "{world}");
     world.wait(2 * MIN);
     assert_eq!(dead_and_brakings(&world), (1, 0), "{world}");
 }
@@ -491,7 +488,7 @@ fn the_reserve_gives_way_to_a_peak_that_fits_only_without_it_and_returns_later()
     world.go(&[Step::Leave(0, 495 * MIB), Step::Leave(1, 495 * MIB), Step::Leave(2, 495 * MIB)]);
     world.go(&producers(1, 2 * MIB));
     world.wait(6 * MIN);
-    assert!(dead_and_brakings(&world) == (0, 0) && says(&world, 0, Shortage::DISK_FULL, "rescue has only"), "{world}");
+    assert!(dead_and_brakings(&world) == (0, 0) && says(&world, 0, Code::DiskFull, "rescue has only"), "{world}");
     make_room(&mut world, MIN);
     assert_eq!(world.hosts[0].disks[0].reserve, Found::Kept(256 * MIB), "{world}");
 }

@@ -4,9 +4,9 @@ use kafka_node_core::cluster::documents::roll::RollState;
 use kafka_node_core::model::{Automatic, RollVerb};
 
 use crate::clock::{MIN, SEC};
-use crate::nodes::families::emergencies::{all_at_once, two_topics};
+use crate::nodes::families::emergencies::{all_at_once, cut_off_in_a_roll, two_topics};
 use crate::nodes::families::slow_disks::TAKES_OUT;
-use crate::nodes::schedule::Step::{Down, Freeze, Heal, Pass, Reboot, Roll, Thaw, WatchdogOff};
+use crate::nodes::schedule::Step::{CutOff, Down, Freeze, Heal, Pass, Reboot, Roll, Thaw, WatchdogOff};
 use crate::nodes::schedule::{Cluster, Halt, Kind, Schedule};
 use crate::nodes::world::World;
 
@@ -37,6 +37,34 @@ fn a_slow_disk_filling_disks_and_a_power_cut_meet_the_real_guard() {
         assert!(actions.iter().all(|it| world.counts.acted.contains(it)), "{:?}: {world}", world.counts.acted);
         assert!(world.counts.holds > 0 && world.lost_bytes() == 0, "{:?}: {world}", world.counts);
         assert!(world.quotas.values().is_empty() && !world.hosts.iter().any(|it| it.has_had_full_disk), "{world}");
+    }
+}
+
+#[test]
+fn a_network_partition_meets_filling_disks_and_a_rolling_restart() {
+    for seed in 0..6 {
+        let Schedule { cluster, steps } = cut_off_in_a_roll(seed);
+        let mut world = World::started(&cluster, seed);
+        world.go(&steps);
+        let roll = world.documents.roll.as_ref().expect("a rolling restart");
+        assert!(roll.state == RollState::Done && world.documents.lock.holders.is_empty(), "{roll:?}: {world}");
+        assert!(world.counts.brakings > 0 && world.quotas.values().is_empty(), "{world}");
+        assert!(world.lost_bytes() == 0 && !world.hosts.iter().any(|it| it.has_had_full_disk), "{world}");
+    }
+}
+
+#[test]
+fn a_machine_that_is_cut_off_is_fenced_by_the_others_and_restarts_nothing() {
+    for mut world in clusters() {
+        let follower = world.all().find(|node| world.quorum.leader != Some(*node)).expect("a follower");
+        let run = |world: &World| world.hosts[follower].broker.as_ref().map(|broker| broker.run);
+        let before = run(&world);
+        world.go(&[CutOff(follower, 3 * MIN), Pass(3 * MIN), Heal]);
+        assert!(
+            world.counts.acted.contains(&Automatic::FenceDeadMachine) && longest_stand(&world) < 8 * SEC,
+            "{world}"
+        );
+        assert!(run(&world) == before && world.lost_bytes() == 0, "{world}");
     }
 }
 

@@ -1,7 +1,6 @@
-//! The test of the models: each of these faults of kafka-node was first seen on real JVMs, and its figures there are in
-//! the comments. When one is corrected, its story asserts the right result instead.
+//! Situations that were first run on real JVMs, and what kafka-node must do in each.
 
-use kafka_node_core::model::Shortage;
+use kafka_node_core::model::Code;
 
 use crate::clock::{MIN, SEC};
 use crate::nodes::families::emergencies::{cut_all, two_topics};
@@ -26,33 +25,30 @@ fn assert_unbraked(schedule: &Schedule) -> World {
     world
 }
 
-/// With 0.6.0 the quota fell to 16 kB/s at 129 MB free, the topic stayed at 152 of 200 MB, and 302 records failed.
+/// A quota would keep the topic below the size at which its retention deletes a segment.
 #[test]
 fn the_brake_does_not_stop_the_retention_that_frees_the_disk() {
     assert_unbraked(&ordinary::full_by_design(0));
 }
 
-/// With 0.6.0 both producers fell to 16 kB/s, and about 330 records of each failed in the first 200 s.
 #[test]
 fn one_old_record_with_one_replica_stops_no_producer() {
     let ours = assert_unbraked(&ordinary::forgotten_topic(0));
     assert!(ours.hosts[0].has_had_full_disk, "{ours}");
 }
 
-/// With 0.6.0 the orders were still held at 1 MB/s three minutes after the load, and each waited 34 s.
 #[test]
 fn a_load_that_fits_is_not_braked() {
     assert_unbraked(&ordinary::nightly_load(0));
 }
 
-/// With 0.6.0 the brake was on 10 s after the reload, and still after three minutes. Records waited up to 35 s.
+/// A new supervisor has not seen the retention free the disk yet.
 #[test]
 fn a_reload_brakes_no_steady_disk() {
     assert_unbraked(&ordinary::reload_while_full(0));
 }
 
-/// With 0.6.0 the broker was still down 160 s after the second pause, for 56 more minutes. Another broker's crash then
-/// stopped the writes for 19 s, against 0.3 s before.
+/// A broker that stayed out after the pauses would be missing at the crash.
 #[test]
 fn after_two_short_pauses_a_crash_costs_no_more_than_before() {
     let cluster = slow_disks::cluster(Kind::of_seed(0), 3);
@@ -69,8 +65,7 @@ fn after_two_short_pauses_a_crash_costs_no_more_than_before() {
     assert_eq!(tally(&world, 0).without_writes, before, "{world}");
 }
 
-/// One disk was slow for a moment, and was last written 25 s before the cut. Its node booted 12 s after the others, and
-/// led. They lost 20 and 25 s, where a cut otherwise costs less than a second.
+/// One disk is slow for a moment, and is last written 25 s before the cut. Its node boots 12 s after the others.
 #[test]
 fn after_a_power_cut_the_replica_that_knows_it_is_behind_does_not_lead() {
     for kind in Kind::ALL {
@@ -85,7 +80,7 @@ fn after_a_power_cut_the_replica_that_knows_it_is_behind_does_not_lead() {
         let lost = lost_seconds(&world);
         let since = world.counts.unwritten.iter().map(|it| it.since).min().expect("a warning");
         assert!((cut_at - since) as f64 / 1000.0 >= lost - 0.5, "the warning names too little: {lost} s; {world}");
-        assert!(world.counts.codes.contains(Shortage::DISK_SLOW), "{world}");
+        assert!(world.counts.codes.contains(&Code::DiskSlow), "{world}");
         assert!(lost <= 1.5 && world.counts.elections == 0, "{lost} s lost; {world}");
     }
 }

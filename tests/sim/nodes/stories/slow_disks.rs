@@ -1,17 +1,16 @@
 //! Slow disks: when a broker is taken out and returns, and the cases in which it must stay. The first node has the trouble.
 
 use kafka_node_core::model::{
-    Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, RollVerb, Shortage,
+    Code, Doubt, GIB, Intervention, MIB, Need, PreflightOutcome, Remedy, Restraint, ReturnCause, Role, RollVerb,
     WaitReason,
 };
-use kafka_node_core::node::{Input, Reading};
 use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, MS, SEC};
 use crate::nodes::families::ordinary::snapshot;
 use crate::nodes::families::slow_disks::{self as family, TAKES_OUT, orders, with_further_faults};
 use crate::nodes::schedule::Condition::{Slow, SlowUnderLoad, Sound, Stalled, Weak};
-use crate::nodes::schedule::Step::{Disk, Down, Heal, KillBroker, Pass, Repair};
+use crate::nodes::schedule::Step::{Disk, Down, Heal, KillBroker, Pass, Repair, Update};
 use crate::nodes::schedule::{Cluster, Halt, Kind, NewPartition, Quirk, Schedule, Step};
 use crate::nodes::world::World;
 use crate::{broker_id, from_environment, name, scaled};
@@ -184,7 +183,7 @@ fn a_broker_that_catches_up_stays_also_when_it_gets_in_sync() {
         for seconds in [20, 80, 1200] {
             world.go(&[Down(0, Halt::Crash, seconds * SEC), Pass(seconds * 3 / 2 * SEC + 2 * MIN)]);
         }
-        let has_waited = world.counts.codes.contains("disk-slow");
+        let has_waited = world.counts.codes.contains(&Code::DiskSlow);
         assert!(has_waited && removals(&world) == 0 && world.behind(0) == 0, "{world}");
     }
 }
@@ -250,7 +249,7 @@ fn a_broker_that_receives_moves_stays_although_another_replica_has_left_it() {
 fn all_stay_if_all_disks_are_slow() {
     for mut world in clusters(3) {
         world.go(&[Disk(0, Slow), Disk(1, Slow), Disk(2, Slow)]);
-        expect_stay(&mut world, Doubt::Needed(Need::Suffers { node: name(1), code: "disk-slow".to_owned() }));
+        expect_stay(&mut world, Doubt::Needed(Need::Suffers { node: name(1), code: Code::DiskSlow }));
         world.go(&[Repair, Heal, Pass(MIN)]);
         assert_eq!(removals(&world), 0, "{world}");
     }
@@ -278,17 +277,15 @@ fn it_stays_for_a_topic_with_one_or_two_replicas() {
 
 #[test]
 fn it_stays_while_it_might_not_start_again() {
-    let warning = Shortage::new(Shortage::RESTART_FAILS, "Java is gone".to_owned(), "install it");
     for mut world in clusters(3) {
-        let report = |world: &mut World, reading| world.deliver(MS, 0, Input::Reading(reading));
-        report(&mut world, Reading::UnjudgedFiles(true));
-        world.go(&[Disk(0, Slow)]);
+        world.go(&[Update { node: 0, breaks: true }, Disk(0, Slow)]);
         expect_stay(&mut world, Doubt::MayNotRestart);
-        report(&mut world, Reading::RestartWarnings([(Role::Kafka, warning.clone())].into()));
-        world.wait(SEC);
-        report(&mut world, Reading::UnjudgedFiles(false));
-        expect_stay(&mut world, Doubt::MayNotRestart);
-        report(&mut world, Reading::RestartWarnings([].into()));
+        assert!(world.counts.codes.contains(&Code::RestartFails), "{world}");
+        // An update that goes on replaces the files one by one.
+        for _ in 0..10 {
+            world.go(&[Update { node: 0, breaks: false }, Pass(6 * SEC)]);
+        }
+        assert!(world.hosts[0].removal.times.is_empty() && world.is_healthy(), "{world}");
         take_out(world);
     }
 }
