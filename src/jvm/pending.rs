@@ -114,7 +114,7 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     Ok(Some(Started { argv, cut, files }))
 }
 
-/// Resolves the `[kafka] home` link in a class path; kafka-node 0.1 wrote class paths with that link. The link may have
+/// Resolves the `[kafka] home` link in a class path; a JVM that kafka-node 0.1.0 has started has that link. It may have
 /// changed since the start, so this uses the directory of the jars that the JVM has open.
 fn as_opened(argument: &str, pid: i32) -> String {
     let resolved = |entry: &str| {

@@ -36,7 +36,7 @@ fn chosen(config: &Config) -> Option<SecurityPhase> {
 
 fn stored(config: &Config) -> StoredPhase {
     let state_dir = &config.paths.state_dir;
-    // kafka-node 0.1 has left only the file of `jvm::run_file`.
+    // kafka-node 0.1.0 has left only the file of `jvm::run_file`.
     let mut traces =
         Role::ALL.into_iter().map(|role| last_start::file(state_dir, role)).chain([state_dir.join("runs")]);
     StoredPhase { chosen: chosen(config), has_run: traces.any(|file| file.exists()) }

@@ -23,8 +23,10 @@ pub(super) fn read(jvm: WatchedJvm, plan: &Arc<Plan>) -> Option<StartFiles> {
         Ok(plan) => plan,
         Err(gone) => return Some(StartFiles::Gone(Obstacle { cause: gone.to_string(), remedy: gone.remedy() })),
     };
-    let identity = identity(&plan, plan.service(jvm.role)?);
-    let at_start = || Inputs::last(&plan, jvm.role).and_then(|inputs| inputs.started_with);
+    let service = plan.service(jvm.role)?;
+    let identity = identity(&plan, service);
+    // A combined JVM that runs only its controller has the record of the broker.
+    let at_start = || Inputs::last(&plan, service.role()).and_then(|inputs| inputs.started_with);
     let are_of_start = jvm.is_new && at_start().is_none_or(|at_start| at_start == identity);
     Some(StartFiles::Present { identity, are_of_start })
 }

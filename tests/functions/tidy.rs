@@ -320,7 +320,9 @@ const READERS: &[&str] = &[
     "core/src/upgrade/stages/features.rs",
     "src/jvm/former.rs",
     "src/jvm/inputs.rs",
+    "src/jvm/pending.rs",
     "src/machine/chosen_logins.rs",
+    "src/machine/chosen_security.rs",
     "src/machine/host.rs",
     "src/security/bundles/mod.rs",
 ];

@@ -86,18 +86,16 @@ impl Certificates {
         *self = Certificates::new(self.has_broker);
     }
 
-    /// The job that `event` starts. The first examination waits until the JVM serves.
-    fn begin(&mut self, now: Moment, event: &Event) -> Option<Job> {
-        let is_occasion = match event {
-            Event::InSync { .. } => true,
-            // A broker whose certificate has expired may answer no other probe.
-            Event::Broker { .. } => !self.shown.is_empty(),
-            Event::QuorumMember { .. } => !self.has_broker,
-            _ => false, // no other event is the reply of a JVM with a listener
-        };
+    /// The first examination waits until the JVM serves.
+    fn is_occasion(&self, event: &Event) -> bool {
+        matches!(event, Event::InSync { .. }) || (!self.has_broker && matches!(event, Event::QuorumMember { .. }))
+    }
+
+    /// The examination, if it is due.
+    fn begin(&mut self, now: Moment) -> Option<Job> {
         let is_urgent = self.shown.iter().any(|it| it.serves_expired || it.is_expired);
         let interval = if is_urgent { URGENT_INTERVAL } else { INTERVAL };
-        if !is_occasion || self.examined_at.is_some_and(|at| now.since(at) < interval) {
+        if self.examined_at.is_some_and(|at| now.since(at) < interval) {
             return None;
         }
         self.examined_at = Some(now);
@@ -105,13 +103,13 @@ impl Certificates {
         Some(Job::ExamineCertificates)
     }
 
-    pub(super) fn note_examination(&mut self, now: Moment, seen: Vec<CertificateSeen>) {
+    pub(super) fn note_examination(&mut self, now: Moment, mut seen: Vec<CertificateSeen>) {
+        // A broker passes its request on to the controllers, so it needs their certificates first.
+        seen.sort_by_key(|it| it.role != Role::Controller);
         let left = match self.round {
             Round::Examines => {
-                let mut due = Vec::from_iter(seen.iter().filter(|it| it.awaits_load && !self.pauses(now, it)));
-                // A broker passes its request on to the controllers, so it needs their certificates first.
-                due.sort_by_key(|it| it.role != Role::Controller);
-                due.into_iter().map(|it| it.listener.clone()).collect()
+                let due = seen.iter().filter(|it| it.awaits_load && !self.pauses(now, it));
+                due.map(|it| it.listener.clone()).collect()
             }
             Round::Confirms => VecDeque::new(),
             Round::Idle | Round::Loads { .. } => return,
@@ -192,9 +190,22 @@ impl CertificateSeen {
 }
 
 impl Node {
-    pub(super) fn watch_certificates(&mut self, now: Moment, event: &Event) {
+    pub(super) fn examine_certificates_after(&mut self, now: Moment, event: &Event) {
+        if self.certificates.is_occasion(event) {
+            self.examine_certificates(now);
+        }
+    }
+
+    /// A certificate also ends while its broker is down, or answers no probe because of that end.
+    pub(super) fn watch_certificates(&mut self, now: Moment) {
+        if !self.certificates.shown.is_empty() && !self.supervisor.is_stopping() {
+            self.examine_certificates(now);
+        }
+    }
+
+    fn examine_certificates(&mut self, now: Moment) {
         if !self.is_running(JobKind::Certificates)
-            && let Some(job) = self.certificates.begin(now, event)
+            && let Some(job) = self.certificates.begin(now)
         {
             self.run(job);
         }
@@ -211,7 +222,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::model::{BrokerOutcome, InSyncOutcome, Partitions, RunId};
+    use crate::model::{BrokerOutcome, RunId};
 
     use super::*;
 
@@ -239,8 +250,7 @@ mod tests {
         works: bool,
     ) -> (Vec<String>, usize) {
         let now = Moment::from_origin(Duration::from_secs(second));
-        let event = Event::InSync { run: RunId(1), outcome: InSyncOutcome::Seen(Partitions::default()) };
-        let (mut job, mut loads, mut outputs) = (watch.begin(now, &event), Vec::new(), Vec::new());
+        let (mut job, mut loads, mut outputs) = (watch.begin(now), Vec::new(), Vec::new());
         while let Some(next) = job {
             if let Job::LoadCertificate { listener } = next {
                 outputs.extend(watch.note_load(now, &listener, if works { Ok(()) } else { Err("no".to_owned()) }));
@@ -262,10 +272,10 @@ mod tests {
     fn the_controller_loads_first_and_a_renewal_that_works_causes_no_warning() {
         let mut watch = Certificates::new(true);
         let starting = Event::Broker { run: RunId(1), outcome: BrokerOutcome::Refused };
-        assert!(watch.begin(Moment::ZERO, &starting).is_none());
+        assert!(!watch.is_occasion(&starting));
         let (loads, lines) = round(&mut watch, 0, vec![renewed(Role::Kafka, 1), renewed(Role::Controller, 1)], true);
         assert_eq!((loads, lines), (vec!["controller".to_owned(), "kafka".to_owned()], 0));
-        assert!(watch.shown.len() == 2 && watch.shown.iter().all(|it| !it.awaits_load));
+        assert!(watch.shown[0].role == Role::Controller && watch.shown.iter().all(|it| !it.awaits_load));
     }
 
     #[test]

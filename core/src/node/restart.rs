@@ -94,7 +94,7 @@ impl RestartWatch {
                 }
                 StartFiles::Present { identity, .. } => {
                     // The stores are judged for the whole node, so this change may be the repair for another JVM too.
-                    for other in self.verdicts.values_mut().filter(|it| matches!(it.state, State::Refused { .. })) {
+                    for other in self.verdicts.values_mut().filter(|it| it.due().is_some()) {
                         other.state = State::Changed { due: now + SETTLE };
                     }
                     (identity, State::Changed { due: now + SETTLE })
@@ -104,9 +104,9 @@ impl RestartWatch {
         }
     }
 
-    /// A judgement counts only for the files that Java has read.
+    /// A judgement counts only for the files that Java has read, and not if others have changed meanwhile.
     pub(super) fn note_judgement(&mut self, now: Moment, role: Role, identity: &[u8], obstacle: Option<Obstacle>) {
-        if let Some(verdict) = self.verdicts.get_mut(&role).filter(|it| it.identity == identity) {
+        if let Some(verdict) = self.verdicts.get_mut(&role).filter(|it| it.identity == identity && it.is_due(now)) {
             let refused = |obstacle| State::Refused { obstacle, due: now + REFUSAL_LASTS };
             verdict.state = obstacle.map_or(State::Accepted, refused);
         }
@@ -122,11 +122,20 @@ impl RestartWatch {
 
     /// The JVMs whose files Java should judge now.
     fn due(&self, now: Moment) -> Vec<Role> {
-        let is_due = |verdict: &Verdict| match verdict.state {
-            State::Changed { due } | State::Refused { due, .. } => due <= now,
-            State::Accepted | State::Gone(_) => false,
-        };
-        self.verdicts.iter().filter(|(_, verdict)| is_due(verdict)).map(|(role, _)| *role).collect()
+        self.verdicts.iter().filter(|(_, verdict)| verdict.is_due(now)).map(|(role, _)| *role).collect()
+    }
+}
+
+impl Verdict {
+    fn due(&self) -> Option<Moment> {
+        match self.state {
+            State::Changed { due } | State::Refused { due, .. } => Some(due),
+            State::Accepted | State::Gone(_) => None,
+        }
+    }
+
+    fn is_due(&self, now: Moment) -> bool {
+        self.due().is_some_and(|due| due <= now)
     }
 }
 
@@ -205,6 +214,17 @@ mod tests {
         assert!(watch.warnings().count() == 1 && watch.due(at(619)).is_empty() && !watch.due(at(620)).is_empty());
         watch.note_judgement(at(621), Role::Kafka, &[2], None);
         assert!(watch.allows_stop());
+    }
+
+    #[test]
+    fn a_repair_of_the_other_jvm_outdates_a_judgement_that_has_begun() {
+        let jvm = |role, pid| WatchedJvm { role, pid, is_new: false };
+        let both = |store| vec![(jvm(Role::Kafka, 7), changed(1)), (jvm(Role::Controller, 8), changed(store))];
+        let mut watch = RestartWatch::default();
+        watch.note_files(at(0), both(1));
+        watch.note_files(at(11), both(2));
+        watch.note_judgement(at(12), Role::Kafka, &[1], Some(obstacle()));
+        assert!(watch.warnings().count() == 0 && watch.due(at(21)).len() == 2);
     }
 
     #[test]

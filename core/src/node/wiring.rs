@@ -150,7 +150,7 @@ impl Node {
         if let Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) } = &event {
             self.follow_documents(now, *ask, shared);
         }
-        self.watch_certificates(now.moment, &event);
+        self.examine_certificates_after(now.moment, &event);
         self.supervisor.handle_event(now.moment, event);
     }
 
@@ -174,6 +174,7 @@ impl Node {
     fn tick(&mut self, now: Moment) {
         self.refresh_watches(now);
         self.watch_start_files(now);
+        self.watch_certificates(now);
         self.remind_of_shortages(now);
         self.restore_minimums(now);
         self.has_changed = true;

@@ -1,6 +1,5 @@
 //! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits.
-//! The node does not wait for other nodes, except for those whose kafka-node is too old to stop a broker without a
-//! quorum.
+//! The node does not wait for other nodes.
 //! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops
 //! single JVMs: SIGTERM, a grace period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which
 //! is repeated. A JVM that survives SIGKILL is abandoned: it stays in the record of runs, so the next supervisor adopts

@@ -80,7 +80,10 @@ impl EventLoop {
         if !was_looking && self.node.is_running(JobKind::StartFiles) {
             self.awaits_look = Some(request);
         }
-        async move { Some(timeout(LOOK_LIMIT, shortages).await.ok()?.ok()?.into_iter().filter(is_about_restart).collect()) }
+        async move {
+            let all = timeout(LOOK_LIMIT, shortages).await.ok()?.ok()?;
+            Some(all.into_iter().filter(is_about_restart).collect())
+        }
     }
 
     pub(super) fn refresh_voters(&mut self) {
