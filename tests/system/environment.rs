@@ -39,15 +39,18 @@ fn the_files_count_only_for_the_configuration_of_the_service_and_its_drafts() {
         kafka-node sweep --now
         says 'named "x"' kafka-node --node x plan; says 'named "x"' env KAFKA_NODE_NAME=x kafka-node plan
         says /usr/lib/jvm/a/bin kafka-node --config /mnt/other.toml --node localhost plan
-        says "this machine's host name" env KAFKA_NODE_CONFIG=/mnt/other.toml kafka-node plan
+        sed 's/"localhost"/"b"/' $main >/mnt/named.toml
+        says "this machine's host name" env KAFKA_NODE_CONFIG=/mnt/named.toml kafka-node plan
         rm $main; echo KAFKA_NODE_CONFIG=/mnt/other.toml >>$env; says /mnt/unit/bin kafka-node plan"#,
     );
 }
 
+/// A single node with the address `localhost` would need no name.
 #[test]
 fn a_line_or_a_file_without_effect_is_named() {
     on_machine(
-        r#"printf '\357\273\277KAFKA_NODE_NAME=localhost\n' >$env; says 'without a byte order mark' kafka-node status
+        r#"sed -i 's/"localhost"/"b"/' $main
+        printf '\357\273\277KAFKA_NODE_NAME=localhost\n' >$env; says 'without a byte order mark' kafka-node status
         echo 'export KAFKA_NODE_NAME=localhost' >$env; says 'remove the word export' kafka-node status
         chmod 600 $env; chmod 755 .
         says "$env was not read" setpriv --reuid=65534 --regid=65534 --clear-groups kafka-node status"#,
