@@ -43,7 +43,8 @@ pub fn in_guides(bed: &Bed) -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = ["docs/guides", "docs/zookeeper"].map(|it| fs::read_dir(root.join(it)).expect("a folder"));
     let mut pages = Vec::from_iter(folders.into_iter().flatten().map(|entry| entry.expect("a page").path()));
-    pages.retain(|path| path.extension().is_some_and(|it| it == "md"));
+    // The commands of leave.md are for a cluster in which kafka-node no longer runs.
+    pages.retain(|path| path.extension().is_some_and(|it| it == "md") && !path.ends_with("leave.md"));
     pages.sort();
     let mut commands = Vec::new();
     for page in pages.iter().map(|path| fs::read_to_string(path).expect("a page").replace("\\\n", "")) {
