@@ -21,7 +21,10 @@ use super::down_request::{DownRequest, Purpose};
 use super::event::{Action, Probe};
 use super::leaving::Leaving;
 use super::node::Supervisor;
-use super::policy::{JOINED_FOR, JOINED_INTERVAL, LOCK_AGAIN, SHARED_INTERVAL, TOPIC_INTERVAL, WITNESS_INTERVAL};
+use super::policy::{
+    EPOCH_INTERVAL, EPOCHS_WITHIN, JOINED_FOR, JOINED_INTERVAL, LOCK_AGAIN, SHARED_INTERVAL, TOPIC_INTERVAL,
+    WITNESS_INTERVAL,
+};
 use super::poll_timer::{PollTimer, earliest};
 use super::roll_step::RollStep;
 use super::stop::After;
@@ -148,7 +151,18 @@ impl Supervisor {
     }
 
     fn has_broker_just_joined(&self, now: Moment) -> bool {
-        self.jvms.broker().live().and_then(|live| live.joined_at).is_some_and(|at| now.since(at) < JOINED_FOR)
+        self.has_broker_joined_within(now, JOINED_FOR)
+    }
+
+    fn has_broker_joined_within(&self, now: Moment, span: Duration) -> bool {
+        self.jvms.broker().live().and_then(|live| live.joined_at).is_some_and(|at| now.since(at) < span)
+    }
+
+    /// Whether the other nodes may still be starting, and one of them has not published its broker's epoch.
+    fn awaits_epoch(&self, now: Moment, outcome: &SharedOutcome) -> bool {
+        let SharedOutcome::Seen(shared) = outcome else { return false };
+        let known = shared.witnesses.iter().filter(|witness| witness.session.is_some()).count();
+        known < self.machines.count() && self.has_broker_joined_within(now, EPOCHS_WITHIN)
     }
 
     /// The shared documents can no longer be read. If there was an order to stop all nodes, the nodes that read it
@@ -179,6 +193,7 @@ impl Supervisor {
         self.cluster.exchange.schedule(
             now + match self.out.policy.quorum {
                 Role::Controller if unread && self.has_broker_just_joined(now) => JOINED_INTERVAL,
+                Role::Controller if self.awaits_epoch(now, &outcome) => EPOCH_INTERVAL,
                 Role::Controller if expects_change => LOCK_AGAIN,
                 Role::Controller => TOPIC_INTERVAL,
                 // A failed read may mean that a machine is vanishing, and with it the ZooKeeper server of this session.

@@ -22,6 +22,7 @@ use super::event::Probe;
 use super::node::Supervisor;
 use super::policy::{
     CHALLENGE_INTERVAL, FENCE_EAGER, FETCH_SILENCE, FETCHES_WITHIN, OUTAGE_FRESH, OUTAGE_LIMIT, REPORT_FRESH,
+    VOTER_SILENCE,
 };
 use super::poll_timer::{PollTimer, earliest};
 use super::service::Context;
@@ -35,6 +36,8 @@ pub struct FetchReport {
     pub is_own: bool,
     /// Each node with a broker, and how long ago that fetched metadata; `None` if it never has from this controller.
     pub brokers: Vec<(NodeName, Option<Duration>)>,
+    /// The nodes whose controller votes, and has never fetched from this one.
+    pub absent_voters: Vec<NodeName>,
 }
 
 impl FetchReport {
@@ -55,7 +58,10 @@ impl FetchReport {
             let replicas = quorum.voters.iter().chain(&quorum.observers).filter(|replica| replica.id == id);
             replicas.filter_map(|replica| replica.fetched_ago).min()
         };
+        let is_absent_voter = |id: i32| quorum.voters.iter().any(|voter| voter.id == id) && last_fetch(id).is_none();
+        let absent_voters = config.nodes_with(Role::Controller).filter(|node| is_absent_voter(node.controller));
         Some(FetchReport {
+            absent_voters: absent_voters.map(|node| node.name.clone()).collect(),
             epoch: quorum.epoch,
             is_own: quorum.leader == config.this_node().controller,
             brokers: config
@@ -166,10 +172,18 @@ fn judge(machine: &SilentMachine, report: &FetchReport, asked: Moment, led_since
         return Verdict::NothingToDo;
     }
     let silence = last_fetch.unwrap_or(asked.since(led_since));
-    if silence <= FETCHES_WITHIN || now.since(machine.missed_at) > OUTAGE_FRESH {
+    // A broker may need seconds to find a new active controller, but a voter is told at once. So a machine whose voter
+    // has missed the election is not waited for again, once the other brokers have arrived.
+    let have_others_arrived = report.brokers.iter().all(|(node, ago)| *node == machine.node || ago.is_some());
+    let (suspect, dead) =
+        match last_fetch.is_none() && report.absent_voters.contains(&machine.node) && have_others_arrived {
+            true => (Duration::ZERO, VOTER_SILENCE),
+            false => (FETCHES_WITHIN, FETCH_SILENCE),
+        };
+    if silence < suspect || now.since(machine.missed_at) > OUTAGE_FRESH {
         return Verdict::Undecided;
     }
-    match (silence >= FETCH_SILENCE, report.is_own) {
+    match (silence >= dead, report.is_own) {
         (false, true) => return Verdict::Undecided,
         (false, false) => return Verdict::Suspect,
         (true, true) => return Verdict::NothingToDo,

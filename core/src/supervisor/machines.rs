@@ -83,6 +83,10 @@ impl Machines {
         self.others.iter().filter_map(|other| Some((other.node.clone(), other.reachable?))).collect()
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.others.len()
+    }
+
     /// The machine that this node publishes as dead.
     pub(super) fn dead(&self) -> Option<&NodeName> {
         self.dead.map(|index| &self.others[index].node)

@@ -223,6 +223,9 @@ pub const OUTAGE_LIMIT: Duration = Duration::from_secs(40);
 /// A KRaft broker on a silent machine is fenced if it has fetched no metadata for this long: enough to find a newly
 /// elected controller after one request that has timed out.
 pub const FETCH_SILENCE: Duration = Duration::from_secs(3);
+/// Replaces [`FETCH_SILENCE`] after an election, for a machine with a voter. The election and [`MACHINE_LOOKS`] have each
+/// taken two seconds by then.
+pub const VOTER_SILENCE: Duration = Duration::from_millis(400);
 /// A broker or controller that works fetches metadata twice a second, and so certainly within this time.
 pub const FETCHES_WITHIN: Duration = Duration::from_millis(1500);
 /// A report of the active controller that took longer says nothing about the present.
@@ -274,6 +277,10 @@ pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);
 /// is created or gets its leaders.
 pub(super) const JOINED_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const JOINED_FOR: Duration = Duration::from_secs(5);
+/// Replaces [`TOPIC_INTERVAL`] while the epoch of another node's broker is unknown, for [`EPOCHS_WITHIN`] after a broker
+/// has joined. Without that epoch, this node cannot fence the other one.
+pub(super) const EPOCH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const EPOCHS_WITHIN: Duration = Duration::from_secs(30);
 /// Time between safety checks after a denial: each check starts a process and reads the state of the whole cluster.
 pub const SAFETY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between attempts to acquire or release the cluster's lock, or to write to a rolling restart.

@@ -25,7 +25,7 @@ fn set_link(world: &mut World, one: usize, other: usize, link: Link) {
 #[test]
 fn a_dead_machine_is_fenced_once_and_before_kafka_would() {
     for (size, victim, limit) in
-        [(3, 2, 4500 * MS), (3, 0, 7500 * MS), (5, 4, 4500 * MS), (5, 0, 8 * SEC), (30, 17, 8 * SEC)]
+        [(3, 2, 4500 * MS), (3, 0, 4500 * MS), (5, 4, 4500 * MS), (5, 0, 8 * SEC), (30, 17, 8 * SEC)]
     {
         for mut world in clusters(&[size]) {
             let died = world.now;
@@ -35,6 +35,17 @@ fn a_dead_machine_is_fenced_once_and_before_kafka_would() {
             assert_eq!(fenced, victim);
             assert!((2500 * MS..=limit).contains(&(at - died)), "{size} nodes, node{victim}: {} ms", (at - died) / MS);
         }
+    }
+}
+
+#[test]
+fn a_machine_that_dies_soon_after_the_start_of_the_cluster_is_fenced() {
+    for seed in 0..8 {
+        let mut world = World::new(3, seed, World::use_controllers);
+        world.run(4 * SEC);
+        world.power_off(2);
+        world.run(5 * SEC);
+        assert!(matches!(world.fenced[..], [(_, 2)]), "{:?}", reasons(&world, 1));
     }
 }
 

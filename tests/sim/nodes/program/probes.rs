@@ -244,10 +244,12 @@ impl World {
             let heartbeat = if registers { self.now } else { self.hosts[other].heartbeat };
             (name(other), (heartbeat >= self.quorum.elected).then(|| to_duration(self.now - heartbeat)))
         };
+        let is_absent = |voter: &usize| !self.listens(*voter) && self.member_end(*voter).epoch < self.quorum.epoch;
         Some(FetchReport {
             epoch: self.quorum.epoch,
             is_own: leader == node,
             brokers: self.all().map(last_fetch).collect(),
+            absent_voters: self.members().filter(is_absent).map(name).collect(),
         })
     }
 
