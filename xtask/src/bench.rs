@@ -5,11 +5,13 @@ mod disk;
 mod faults;
 mod java_clients;
 mod load;
+mod machines;
 pub mod roll;
 mod scale;
 mod startup;
 pub mod stock;
 mod stress;
+mod tls;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -42,8 +44,8 @@ const RESTART: Duration = Duration::from_secs(1);
 pub enum Figure {
     /// Time and CPU from exec to ready: kafka-node compared with the stock command lines
     Startup(startup::Options),
-    /// Throughput, latency and the broker's CPU: kafka-node's JVM options compared with the stock command line, or
-    /// the price of the write-back
+    /// Writes, reads and a catch-up between distant machines, compared with plain Kafka; or the price of the write-back
+    /// (needs root)
     Load(load::Options),
     /// Memory and CPU of the supervisor while the JVMs are ready
     Idle {

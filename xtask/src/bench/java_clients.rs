@@ -21,10 +21,32 @@ pub struct JavaClients {
 impl JavaClients {
     /// Runs `program` with the client of the brokers' release. Its arguments are the brokers, and `more`.
     pub fn spawn(servers: &Fetched, dir: &Path, brokers: &[Ipv4Addr], program: &str, more: &[&str]) -> Result<Self> {
+        Self::with(&["-Xmx256m", "-XX:TieredStopAtLevel=1"], servers, dir, brokers, program, more)
+    }
+
+    /// The same for clients that move as many records as they can.
+    pub fn spawn_at_full_speed(
+        servers: &Fetched,
+        dir: &Path,
+        brokers: &[Ipv4Addr],
+        program: &str,
+        more: &[&str],
+    ) -> Result<Self> {
+        Self::with(&["-Xms1g", "-Xmx1g", "-XX:+UseSerialGC"], servers, dir, brokers, program, more)
+    }
+
+    fn with(
+        options: &[&str],
+        servers: &Fetched,
+        dir: &Path,
+        brokers: &[Ipv4Addr],
+        program: &str,
+        more: &[&str],
+    ) -> Result<Self> {
         let [source, log] = ["Clients.java", "clients.log"].map(|name| dir.join(name));
         files::write(&source, program)?;
         let mut java = Command::new(servers.java("java"));
-        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp"]).arg(servers.kafka_home.join("libs/*"));
+        java.args(options).arg("-cp").arg(servers.kafka_home.join("libs/*"));
         let brokers = Vec::from_iter(brokers.iter().map(|address| format!("{address}:9092")));
         java.arg(source).arg(brokers.join(",")).args(more);
         java.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(files::append(&log)?);

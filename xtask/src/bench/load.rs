@@ -1,171 +1,173 @@
-//! `cargo xtask bench load`: what the JVM's options are worth. One combined node takes the records of Kafka's own
-//! performance producer, in turns under kafka-node and with the stock command line, each time from a new start.
+//! `cargo xtask bench load`: how fast records move between machines that are some way apart, in turns with Kafka's own
+//! command line and under kafka-node, each time from a new start.
+//!
+//! It runs in a child of this task with its own network and mount namespace.
 
+mod cells;
 mod drive;
 mod means;
+mod network;
+mod pair;
 mod prices;
 mod write_back;
 
-use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use nix::unistd::Uid;
 
-use super::stock::Stock;
-use super::{Figures, line, sum_up};
-use crate::cargo;
-use crate::cluster::wire::{self, requests};
-use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, Variant, within};
+use super::java_clients::JavaClients;
+use super::{Figures, line, machines, spread};
+use crate::cluster::within;
 use crate::fetch::{self, Fetched};
-use crate::files;
-use crate::load::{TOPIC, Tools};
-use crate::process;
-use crate::task::{KAFKA_4, Task, wait_until};
-
-const ADDRESS: [Ipv4Addr; 1] = [Ipv4Addr::new(127, 0, 64, 1)];
-const PARTITIONS: usize = 6;
-/// The records of the run at full speed, which follows one of the same length that lets the JIT compile.
-const FLAT_OUT: u32 = 2_500_000;
-const RECORD_BYTES: &str = "100";
-/// The records a second and the seconds of the run for the latency.
-const STEADY: (u32, u32) = (10_000, 12);
+use crate::task::{KAFKA_4, Task};
+use crate::{cargo, files, process};
+use cells::{CELLS, Cell, Run};
+use network::{BROKERS, Network};
+use pair::{Pair, Setup, Side};
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// Rounds, in each of which every side runs once
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
-    /// The Java version of the broker: 17 or 25
+    /// Run only these cells (default: all)
+    #[arg(long, value_delimiter = ',', value_parser = CELLS.map(|cell| cell.name), conflicts_with = "write_back")]
+    only: Vec<String>,
+    /// The Java version of the brokers: 17 or 25
     #[arg(long, default_value_t = 17)]
     java: u32,
     /// The heap of all sides
-    #[arg(long, default_value = "1g")]
+    #[arg(long, default_value = "2g")]
     heap: String,
-    /// A further side: kafka-node with these jvm_options, such as --try=-XX:+UseZGC
-    #[arg(long = "try", value_name = "OPTIONS", allow_hyphen_values = true)]
+    /// A further side: kafka-node with these JVM options, properties and keys of [disks], such as
+    /// --try='-XX:+UseZGC num.replica.fetchers=2 disks.write_back=off'
+    #[arg(long = "try", value_name = "SETTINGS", allow_hyphen_values = true)]
     trials: Vec<String>,
     /// Measure this kafka-node instead of a new release build
     #[arg(long, value_name = "PATH")]
-    binary: Option<std::path::PathBuf>,
-    /// Measure the price of each means to write records back instead (needs root)
+    binary: Option<PathBuf>,
+    /// Measure the price of each means to write records back instead
     #[arg(long, conflicts_with = "trials")]
     write_back: bool,
     #[command(flatten)]
     prices: write_back::Options,
+    /// This process is the child that measures, and this is its kafka-node
+    #[arg(long, hide = true)]
+    inside: Option<PathBuf>,
 }
 
-/// What one side has reached in one round.
-#[derive(Debug, Clone, Copy)]
+/// What one side has reached in one cell of one round.
 struct Reached {
-    records_a_second: f64,
-    /// The broker's CPU seconds at full speed, and at the steady rate.
-    cpu: [f64; 2],
-    /// The 99th percentile at the steady rate, in milliseconds.
-    latency: f64,
+    round: u32,
+    side: usize,
+    cell: &'static str,
+    figures: Figures,
 }
 
 pub fn run(task: &Task, options: &Options) -> Result<()> {
-    let binary = cargo::given_or_built(task, options.binary.as_deref(), "release")?;
+    ensure!(Uid::effective().is_root(), "the load benchmark creates namespaces and devices; run it as root");
+    // The child has no network, and finds everything in the cache.
     let server = Fetched { java_home: fetch::java(task, options.java)?, ..fetch::release(task, KAFKA_4)? };
+    if let Some(binary) = &options.inside {
+        process::adopt_orphans()?;
+        return within(task, "load", false, |dir| compare(task, options, binary, &server, dir));
+    }
+    let binary = cargo::given_or_built(task, options.binary.as_deref(), "release")?;
     if options.write_back {
         return write_back::run(task, options, &binary, &server);
     }
-    let clients = fetch::fetch_for(task, 11)?;
-    // `None` is plain Kafka.
-    let ours = std::iter::once("").chain(options.trials.iter().map(String::as_str));
-    let sides: Vec<Option<&str>> = std::iter::once(None).chain(ours.map(Some)).collect();
-    let mut rounds: Vec<Vec<Figures>> = vec![Vec::new(); sides.len()];
-    for round in 0..options.runs as usize {
-        let mut reached = Vec::new();
+    fetch::programs(task, &machines::PROGRAMS, "the load benchmark needs them")?;
+    let mut child = Command::new("unshare");
+    child.args(machines::NAMESPACES).arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
+    process::run(child.arg("--inside").arg(binary))
+}
+
+fn compare(task: &Task, options: &Options, binary: &Path, server: &Fetched, dir: &Path) -> Result<()> {
+    let network = &mut Network::create(dir)?;
+    let trials = std::iter::once("").chain(options.trials.iter().map(String::as_str));
+    let sides = Vec::from_iter([Side::Plain].into_iter().chain(trials.map(|trial| Side::KafkaNode { binary, trial })));
+    let is_chosen = |cell: &Cell| options.only.is_empty() || options.only.iter().any(|name| name == cell.name);
+    let cells = Vec::from_iter(CELLS.into_iter().filter(is_chosen));
+    let mut reached = Vec::new();
+    for round in 0..options.runs {
         // Each round begins with another side.
-        for n in (0..sides.len()).map(|n| (n + round) % sides.len()) {
-            let measured = within(task, "load", false, |dir| {
-                let tools = Tools::new(task, &clients, dir, &ADDRESS)?;
-                match sides[n] {
-                    Some(more) => with_kafka_node(task, dir, (&binary, &server), (&options.heap, more), &tools),
-                    None => measure(&tools, Stock::combined(dir, &server, &ADDRESS, &options.heap)?.pids()[0]),
-                }
-            });
-            reached.push((n, measured?));
-        }
-        reached.sort_by_key(|(n, _)| *n);
-        for (n, side) in &reached {
-            let figures = figures(*side, reached[0].1);
-            task.print(format!("load: round {}, {}: {}", round + 1, name(sides[*n]), line(&figures)));
-            rounds[*n].push(figures);
+        for side in (0..sides.len()).map(|n| (n + round as usize) % sides.len()) {
+            for cells in cells.chunk_by(|one, next| one.has_tls == next.has_tls) {
+                let dir = &dir.join("nodes");
+                files::make_dir(dir)?;
+                let setup = Setup { dir, server, heap: &options.heap, has_tls: cells[0].has_tls };
+                measure(sides[side], setup, network, cells, |cell, figures| {
+                    task.print(format!(
+                        "load: round {}, {}, {cell}: {}",
+                        round + 1,
+                        sides[side].name(),
+                        line(&figures)
+                    ));
+                    reached.push(Reached { round, side, cell, figures });
+                })?;
+                files::remove(dir)?;
+            }
         }
     }
-    sides.iter().zip(&rounds).for_each(|(side, rounds)| sum_up(task, &name(*side), rounds));
+    let names = Vec::from_iter(sides.iter().map(|side| side.name()));
+    task.print(format!("load: the table\n\n{}", table(&names, &reached)));
     Ok(())
 }
 
-fn name(side: Option<&str>) -> String {
-    side.map_or_else(|| "plain".to_owned(), |more| format!("kafka-node {more}"))
+fn measure(
+    side: Side<'_>,
+    setup: Setup<'_>,
+    network: &mut Network,
+    cells: &[Cell],
+    mut report: impl FnMut(&'static str, Figures),
+) -> Result<()> {
+    let pair = Pair::start(side, setup)?;
+    let [with_tls, _] = pair::tls_properties(setup.dir);
+    let properties = if setup.has_tls { &with_tls } else { "" };
+    let clients = JavaClients::spawn_at_full_speed(
+        setup.server,
+        setup.dir,
+        &BROKERS,
+        include_str!("load/Traffic.java"),
+        &[properties],
+    )?;
+    let mut run = Run { network, pair: &pair, clients };
+    run.warm_up()?;
+    let brokers = pair.brokers()?;
+    for cell in cells {
+        report(cell.name, run.measure(cell).with_context(|| format!("run {} under {}", cell.name, side.name()))?);
+        ensure!(brokers.iter().all(|broker| broker.alive()), "a broker has exited in {}", cell.name);
+    }
+    Ok(())
 }
 
-fn with_kafka_node(
-    task: &Task,
-    dir: &Path,
-    (binary, server): (&Path, &Fetched),
-    (heap, more): (&str, &str),
-    tools: &Tools,
-) -> Result<Reached> {
-    Variant::COMBINED.write(dir)?;
-    // With the first option kafka-node makes no class data archive in the middle of the measurement.
-    let options: Vec<&str> = std::iter::once("-Xshare:auto").chain(more.split_whitespace()).collect();
-    files::write(dir.join("conf.d/load.toml"), format!("kafka.jvm_options = {options:?}\n"))?;
-    let spec = ClusterSpec { addresses: &ADDRESS, heaps: (heap, heap), properties: &[], more: "" };
-    let mut cluster = Cluster::start(dir, binary, server, &spec)?;
-    let jvm = cluster.await_ready().and_then(|()| cluster.statuses()?[0].jvms().next().context("find the JVM"));
-    let measured = jvm.and_then(|pid| {
-        let reached = measure(tools, pid);
-        let status = &cluster.statuses()?[0];
-        ensure!(status.pid("kafka") == Some(pid), "the broker was taken out or has exited: {}", status.line());
-        reached
-    });
-    cluster.stop_after(task, measured)
-}
-
-fn measure(tools: &Tools, broker: u32) -> Result<Reached> {
-    wait_until(std::time::Instant::now() + HEALTHY_LIMIT, "the topic", || {
-        requests::create_assigned(ADDRESS[0], TOPIC, &vec![vec![1]; PARTITIONS], ("min.insync.replicas", "1"))?;
-        let seen = wire::metadata(ADDRESS[0], Some(TOPIC));
-        seen.filter(|seen| seen.partitions.len() == PARTITIONS && seen.all_in_sync()).context("it has no leaders")
-    })?;
-    let produce = |records: u32, rate: &str| -> Result<(f64, String)> {
-        let mut producer = tools.jvm("org.apache.kafka.tools.ProducerPerformance");
-        producer.args(["--topic", TOPIC, "--record-size", RECORD_BYTES, "--num-records", &records.to_string()]);
-        producer.args(["--throughput", rate, "--producer-props", "acks=all"]);
-        let before = process::cpu_time(broker);
-        let said = process::output(producer.arg(format!("bootstrap.servers={}:9092", ADDRESS[0])))?;
-        Ok((process::cpu_time(broker).saturating_sub(before).as_secs_f64(), said))
-    };
-    produce(FLAT_OUT, "-1")?;
-    let (flat_out, steady) = (produce(FLAT_OUT, "-1")?, produce(STEADY.0 * STEADY.1, &STEADY.0.to_string())?);
-    Ok(Reached {
-        records_a_second: before(&flat_out.1, " records/sec")?,
-        cpu: [flat_out.0, steady.0],
-        latency: before(&steady.1, " ms 99th")?,
-    })
-}
-
-/// The number before `unit` in the producer's summary, which is its last line.
-fn before(output: &str, unit: &str) -> Result<f64> {
-    let summary = output.lines().last().unwrap_or_default();
-    let number = summary.split_once(unit).and_then(|(head, _)| head.rsplit(' ').next()?.parse().ok());
-    number.with_context(|| format!("find{unit} in: {summary}"))
-}
-
-fn figures(side: Reached, plain: Reached) -> Figures {
-    vec![
-        ("records a second", side.records_a_second),
-        ("records a second, ratio", side.records_a_second / plain.records_a_second),
-        ("broker's CPU at full speed, s", side.cpu[0]),
-        ("broker's CPU at full speed, ratio", side.cpu[0] / plain.cpu[0]),
-        ("99th percentile at a steady rate, ms", side.latency),
-        ("broker's CPU at a steady rate, s", side.cpu[1]),
-        ("broker's CPU at a steady rate, ratio", side.cpu[1] / plain.cpu[1]),
-    ]
+/// The median of each figure. Behind those of kafka-node are the median and the range of the ratios to plain Kafka, which
+/// is the first side, in the same round.
+fn table(sides: &[String], reached: &[Reached]) -> String {
+    let mut text = format!("| cell | figure | {} |\n|{}\n", sides.join(" | "), " --- |".repeat(sides.len() + 2));
+    for Reached { cell, figures, .. } in reached.iter().filter(|it| (it.round, it.side) == (0, 0)) {
+        for (index, (what, _)) in figures.iter().enumerate() {
+            let of = |side: usize| {
+                let rounds = reached.iter().filter(|it| (it.side, it.cell) == (side, *cell));
+                Vec::from_iter(rounds.map(|it| it.figures[index].1))
+            };
+            text += &format!("| {cell} | {what} |");
+            for side in 0..sides.len() {
+                let ratios = Vec::from_iter(of(side).iter().zip(of(0)).map(|(figure, plain)| figure / plain));
+                let (Some((_, median, _)), Some((least, ratio, most))) = (spread(&of(side)), spread(&ratios)) else {
+                    continue;
+                };
+                text += &match side {
+                    0 => format!(" {median:.1} |"),
+                    _ => format!(" {median:.1} = {ratio:.2} ({least:.2} to {most:.2}) |"),
+                };
+            }
+            text.push('\n');
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -173,10 +175,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_figures_are_those_of_the_last_line() {
-        let output = "9 records sent, 1.5 records/sec (0.1 MB/sec)\n\
-                      20 records sent, 9990.5 records/sec (0.95 MB/sec), 1 ms 50th, 7 ms 99th, 31 ms 99.9th.\n";
-        assert_eq!([" records/sec", " ms 99th"].map(|unit| before(output, unit).ok()), [Some(9990.5), Some(7.0)]);
-        assert!(before("an exception\n", " ms 99th").is_err());
+    fn a_ratio_compares_figures_of_the_same_round() {
+        let runs = [(0, 0, 10.0), (0, 1, 30.0), (1, 1, 40.0), (1, 0, 40.0), (2, 0, 20.0), (2, 1, 50.0)];
+        let reached =
+            runs.map(|(round, side, figure)| Reached { round, side, cell: "main", figures: vec![("MB/s", figure)] });
+        let text = table(&["plain".to_owned(), "ours".to_owned()], &reached);
+        assert_eq!(text.lines().last(), Some("| main | MB/s | 20.0 | 40.0 = 2.50 (1.00 to 3.00) |"));
     }
 }

@@ -7,7 +7,7 @@
 
 mod dead_disk;
 mod full_disks;
-mod machines;
+mod kcat;
 mod nodes;
 mod outages;
 mod power_cut;
@@ -15,7 +15,6 @@ mod restarts;
 mod sick_disk;
 mod situations;
 mod table;
-mod tls;
 mod trial;
 
 use std::path::{Path, PathBuf};
@@ -25,7 +24,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use nix::unistd::Uid;
 
-use super::ClusterOptions;
+use super::{ClusterOptions, machines, tls};
 use crate::cargo;
 use crate::cluster::within;
 use crate::fetch::{self, Fetched};
@@ -36,16 +35,11 @@ use nodes::{Layout, Nodes};
 use situations::{SITUATIONS, Situation};
 use table::Row;
 
-const PROGRAMS: [fetch::Program; 10] = [
+const PROGRAMS: [fetch::Program; 5] = [
     fetch::KCAT,
-    ("ip", "iproute2", "iproute"),
-    ("unshare", "util-linux", "util-linux"),
-    ("nsenter", "util-linux", "util-linux"),
     ("fsfreeze", "util-linux", "util-linux"),
-    ("mount", "mount", "util-linux"),
     fetch::MKFS_EXT4,
     ("xfs_io", "xfsprogs", "xfsprogs"),
-    ("openssl", "openssl", "openssl"),
     ("systemctl", "systemd", "systemd"),
 ];
 
@@ -104,7 +98,7 @@ impl Side {
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     let situations = options.situations()?;
     ensure!(Uid::effective().is_root(), "the stress benchmark creates namespaces and loop devices; run it as root");
-    fetch::programs(task, &PROGRAMS, "the stress benchmark needs them")?;
+    fetch::programs(task, &[PROGRAMS, machines::PROGRAMS].concat(), "the stress benchmark needs them")?;
     // The children have no network, and find everything in the cache.
     let clients = fetch::fetch_for(task, 11)?;
     let servers =
@@ -160,7 +154,7 @@ impl Options {
 
     fn child(&self, side: &Side, rows: &Path) -> Result<Child> {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--mount", "--propagation", "private"]).arg(std::env::current_exe()?);
+        command.args(machines::NAMESPACES).arg(std::env::current_exe()?);
         command.args(["bench", "stress", "--side", &side.name(), "--throughput", &self.throughput.to_string()]);
         command.arg("--rows").arg(rows).args(self.only.iter().flat_map(|name| ["--only", name]));
         let flags = [

@@ -5,9 +5,8 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use clap::ValueEnum;
-use nix::unistd::Uid;
 use serde_json::Value;
 
 use super::drive::Drive;
@@ -70,7 +69,6 @@ enum Figure {
 
 pub fn run(task: &Task, all: &super::Options, binary: &Path, server: &Fetched) -> Result<()> {
     let options = &all.prices;
-    ensure!(Uid::effective().is_root(), "--write-back creates loop devices; run it as root");
     fetch::programs(task, &PROGRAMS, "the load benchmark needs them")?;
     if options.disks.contains(&Speed::Slow) {
         Drive::check_throttle()?;

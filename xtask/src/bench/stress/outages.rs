@@ -1,17 +1,26 @@
 //! Machines that vanish, and a link that only looks like that. A machine without its cable closes no connection, just as
 //! one without power.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
+use super::kcat::Kcat;
 use super::machines::{self, ADDRESSES};
 use super::nodes::Layout;
 use super::trial::Trial;
 use crate::cluster::wire;
+use crate::load::{PARTITIONS, TOPIC};
 
-/// With KRaft, the nodes learn of each other's brokers within this time after their start.
-const SETTLES: Duration = Duration::from_secs(12);
+/// What `docs/guides/clients.md` advises.
+const ADVICE_FOR_JAVA: &str =
+    "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200\nsocket.connection.setup.timeout.max.ms=1200";
+const ADVICE_FOR_LIBRDKAFKA: &str = "socket.timeout.ms=8000\nrequest.timeout.ms=8000\n\
+                                     socket.connection.setup.timeout.ms=4000\ntopic.metadata.refresh.interval.ms=5000";
+/// The clients have connected to all brokers by then.
+const SETTLES: Duration = Duration::from_secs(2);
+/// A gap has ended if it is this much shorter than the time since the fault.
+const CALM: Duration = Duration::from_secs(3);
 
 /// A machine vanishes that has neither the active controller nor ZooKeeper's leader.
 pub fn dead_machine(trial: &mut Trial<'_, '_>) -> Result<()> {
@@ -28,12 +37,30 @@ pub fn dead_leader(trial: &mut Trial<'_, '_>) -> Result<()> {
     vanish(trial, victim)
 }
 
+/// The machine stays dead. The situation ends early once every client writes to all partitions again.
 fn vanish(trial: &mut Trial<'_, '_>, victim: usize) -> Result<()> {
+    let mut java = trial.java_clients(include_str!("Gaps.java"), &[TOPIC, "", ADVICE_FOR_JAVA])?;
+    let kcats = [Kcat::start("")?, Kcat::start(ADVICE_FOR_LIBRDKAFKA)?];
+    java.ask("begin")?;
     trial.pass(SETTLES)?;
     let led_by_others = trial.partitions_not_led_by(victim);
+    java.ask("begin")?;
+    ensure!(kcats.iter().all(|kcat| kcat.begin() == PARTITIONS), "kcat does not write to all partitions");
+    trial.is_final = true;
     machines::set_cable(victim, false)?;
-    trial.pass(trial.time)?;
+    let began = Instant::now();
+    let mut gaps = Vec::new();
+    let has_ended = trial.until(trial.time, |_| {
+        gaps = serde_json::from_value::<Vec<f64>>(java.figures()?)?;
+        gaps.extend(kcats.iter().map(Kcat::longest_gap));
+        Ok(gaps.iter().all(|gap| gap + CALM.as_secs_f64() < began.elapsed().as_secs_f64()))
+    })?;
+    let clients = ["Java", "Java with our settings", "librdkafka", "librdkafka with our settings"];
+    let each = Vec::from_iter(clients.iter().zip(gaps).map(|(client, gap)| format!("{client} {gap:.1} s")));
     trial.note_gap_of_others(&led_by_others);
+    trial.notes.push(format!("of any partition: {}", each.join(", ")));
+    trial.notes.extend((!has_ended).then(|| "the longest of these gaps has not ended".to_owned()));
+    // The next cluster has the same machines.
     machines::set_cable(victim, true)
 }
 

@@ -10,8 +10,17 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::files;
-use crate::process;
+use crate::{fetch, files, process};
+
+pub const PROGRAMS: [fetch::Program; 5] = [
+    ("ip", "iproute2", "iproute"),
+    ("unshare", "util-linux", "util-linux"),
+    ("nsenter", "util-linux", "util-linux"),
+    ("mount", "mount", "util-linux"),
+    ("openssl", "openssl", "openssl"),
+];
+/// The options of `unshare` for the process that has the machines.
+pub const NAMESPACES: [&str; 4] = ["--net", "--mount", "--propagation", "private"];
 
 pub const NAMES: [&str; 3] = ["kafkanode1", "kafkanode2", "kafkanode3"];
 pub const ADDRESSES: [Ipv4Addr; 3] =
@@ -32,11 +41,14 @@ esac
 /// A hardware address that no machine has. Packets to it are lost without an error.
 const NOWHERE: &str = "02:00:00:00:00:ff";
 
-/// Creates the machines. They exist until this process and its descendants have exited.
-pub fn create() -> Result<()> {
+/// Gives this process the names of the machines, and hides the services of the real one.
+pub fn isolate() -> Result<()> {
     for kind in ["net", "mnt"] {
         let of = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/{kind}"));
-        ensure!(of(std::process::id())? != of(parent_id())?, "--rows is only for the benchmark's own child processes");
+        ensure!(
+            of(std::process::id())? != of(parent_id())?,
+            "this option is only for the benchmark's own child processes"
+        );
     }
     // This also hides the sockets of the real machine's systemd, journal and name service caches.
     run(&["mount", "-t", "tmpfs", "tmpfs", "/run"])?;
@@ -49,6 +61,12 @@ pub fn create() -> Result<()> {
     for dir in ["/usr/sbin", "/usr/bin", "/sbin", "/bin"] {
         replace(&format!("{dir}/systemctl"), "/run/systemctl", SYSTEMCTL)?;
     }
+    Ok(())
+}
+
+/// Creates the machines. They exist until this process and its descendants have exited.
+pub fn create() -> Result<()> {
+    isolate()?;
     ip("link set lo up")?;
     ip("link add br0 address 02:00:00:00:00:fe type bridge")?;
     ip(&format!("addr add {BRIDGE}/24 dev br0"))?;
@@ -125,7 +143,7 @@ pub fn accepted(n: usize) -> Result<u64> {
     Ok(found.context("find PassiveOpens in /proc/net/snmp")?.1.parse()?)
 }
 
-fn ip(words: &str) -> Result<()> {
+pub fn ip(words: &str) -> Result<()> {
     process::output(Command::new("ip").args(words.split(' '))).map(|_| ())
 }
 

@@ -13,7 +13,7 @@ pub const PORT: u16 = 2182;
 /// The name of the server's key store.
 pub const SERVER: &str = "server";
 /// The keys protect nothing, and are removed with the cluster.
-const PASSWORD: &str = "benchmark";
+pub const PASSWORD: &str = "benchmark";
 
 /// Creates an authority in `dir`, and the key stores of the server and the brokers. All keys are of P-256.
 pub fn create(dir: &Path) -> Result<()> {
