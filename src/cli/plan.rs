@@ -74,7 +74,7 @@ fn archives(plan: &Plan) -> String {
 
 fn diff(config: Config, json: bool) -> Exit {
     let mut stopped: Vec<Role> = config.this_node().jvms().collect();
-    let Comparison { differences: found, running: running_roles, .. } = match comparison(config) {
+    let Comparison { differences: found, tuning, running: running_roles, .. } = match comparison(config) {
         Ok(found) => found,
         Err(error) => {
             return fail(
@@ -86,7 +86,8 @@ fn diff(config: Config, json: bool) -> Exit {
     stopped.retain(|role| !running_roles.contains(role));
     if json {
         let differences: Value = found.iter().map(difference_json).collect();
-        print(&format!("{:#}", json!({"differences": differences, "not_running": stopped})));
+        let later: Value = tuning.iter().map(difference_json).collect();
+        print(&format!("{:#}", json!({"differences": differences, "new_defaults": later, "not_running": stopped})));
         return if found.is_empty() { Exit::Yes } else { Exit::No };
     }
     for role in stopped {
@@ -94,12 +95,18 @@ fn diff(config: Config, json: bool) -> Exit {
     }
     if !found.is_empty() {
         print(&describe(&found));
-        return Exit::No;
-    }
-    if !running_roles.is_empty() {
+    } else if !tuning.is_empty() {
+        print("no differences that need a restart");
+    } else if !running_roles.is_empty() {
         print("no differences: a restart would change nothing");
     }
-    Exit::Yes
+    if !tuning.is_empty() {
+        let lines = String::from_iter(tuning.iter().map(|it| format!("\n    {it}")));
+        print(&format!(
+            "these new defaults count from the next restart; to have them now: kafka-node roll restart{lines}"
+        ));
+    }
+    if found.is_empty() { Exit::Yes } else { Exit::No }
 }
 
 /// Fields may be added, but never renamed.

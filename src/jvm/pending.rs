@@ -16,7 +16,7 @@ use crate::model::{KafkaFault, Role};
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
 use crate::plan::log_times::{forgettable, is_log_default};
-use crate::plan::{Plan, ServiceSpec, inter_broker};
+use crate::plan::{Plan, ServiceSpec, inter_broker, tuning};
 use crate::security::principal::Loaded;
 
 use super::inputs::Inputs;
@@ -30,6 +30,8 @@ pub struct Comparison {
     pub started_with: Vec<(Role, Vec<u8>)>,
     /// Those of one JVM follow each other.
     pub differences: Vec<Difference>,
+    /// New defaults that count from the next restart, and are no reason for one.
+    pub tuning: Vec<Difference>,
     /// The services of the plan that run.
     pub running: Vec<Role>,
     /// The files besides the configuration on which the result depends.
@@ -68,6 +70,7 @@ pub fn compare(plan: &Plan) -> Result<Comparison, String> {
     let planned = inter_broker::planned(plan).map(|run| run.protocol.to_string());
     found.differences.retain(|it| !(it.what == inter_broker::KEY && it.to.is_none() && it.from == planned));
     found.differences.retain(|difference| !difference.can_wait());
+    found.tuning = found.differences.extract_if(.., |it| tuning::is_lacking(&plan.config, it)).collect();
     Ok(found)
 }
 

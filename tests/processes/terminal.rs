@@ -79,7 +79,10 @@ fn a_wait_names_each_obstacle_and_ends_when_the_node_is_healthy() {
 #[test]
 fn the_plan_and_its_differences_are_json_without_secrets() {
     let node = ready_node(203);
-    assert_eq!(json_of(&node, &["plan", "--diff", "--json"]), (json!({"differences": [], "not_running": []}), 0));
+    assert_eq!(
+        json_of(&node, &["plan", "--diff", "--json"]),
+        (json!({"differences": [], "new_defaults": [], "not_running": []}), 0)
+    );
     let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
     fs::write(node.path("kafka-node.toml"), text + "[zookeeper.properties]\n\"my.password\" = \"geheim\"\n")
         .expect("written");

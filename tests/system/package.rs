@@ -147,7 +147,10 @@ fn limits_are_said_as_every_version_reads_them() {
     };
     assert_eq!(settings("config/kafka-node.journald"), ["[Journal]", "RateLimitInterval=30s", "RateLimitBurst=20000"]);
     assert_eq!(settings("config/kafka-node.sysctl"), ["vm.swappiness = 1"]);
-    assert_eq!(settings("config/kafka-node-maps.sysctl"), ["vm.max_map_count = 1048576"]);
+    assert_eq!(
+        settings("config/kafka-node-maps.sysctl"),
+        ["vm.max_map_count = 1048576", "net.core.wmem_max = 4194304"]
+    );
     assert_eq!(
         settings("config/kafka-node.preset"),
         [

@@ -5,4 +5,6 @@ $sysctl --prefix=vm/swappiness || :
 # The running value may come from a program (tuned) or from "sysctl -w": it is raised, never lowered.
 [ "$(sysctl -n vm.max_map_count 2>/dev/null || echo 0)" -ge 1048576 ] 2>/dev/null ||
     $sysctl --prefix=vm/max_map_count || :
+[ "$(sysctl -n net.core.wmem_max 2>/dev/null || echo 0)" -ge 4194304 ] 2>/dev/null ||
+    $sysctl --prefix=net/core/wmem_max || :
 journalctl --update-catalog >/dev/null 2>&1 || :

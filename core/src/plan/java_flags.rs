@@ -15,7 +15,7 @@ use crate::config::{Config, JvmOption, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
 use crate::model::{Role, Version, jvm_size};
 
 use super::memory::OperatorHeap;
-use super::{Java, MemoryShare, Reasoned};
+use super::{Java, MemoryShare, Reasoned, tuning};
 
 pub(super) struct JvmInputs<'a> {
     pub role: Role,
@@ -179,7 +179,7 @@ fn gc_log(inputs: &JvmInputs, directory: &Path) -> Vec<Reasoned> {
         let text =
             format!("-Xlog:gc*:file={}:time,tags:filecount={GC_LOG_FILES},filesize={GC_LOG_BYTES}", path.display());
         let why = "GC log of the last days, 110 MB at most";
-        return vec![reasoned(&text, why)];
+        return tuning::async_log(inputs).into_iter().chain([reasoned(&text, why)]).collect();
     }
     let rotation = "keeps 100 MB of GC log at most; a restart overwrites the GC log of the previous JVM";
     vec![

@@ -11,7 +11,7 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, failover, log_times, memory, oauth, shutdown};
+use super::{HostFacts, KafkaInstall, MemoryBudget, controller, failover, log_times, memory, oauth, shutdown, tuning};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -86,11 +86,12 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     let why = "the cores divided by the log directories: log recovery after a crash takes a third less time than with the default 1";
     let of_kafka = if is_kafka_4 { 2 } else { 1 };
     let threads = (cores as usize).div_ceil(log_dirs.len().max(1)).max(of_kafka);
-    file.set_default("num.recovery.threads.per.data.dir", threads.to_string(), why);
+    file.set_default(tuning::RECOVERY_THREADS, threads.to_string(), why);
     let why = "instead of the default 1000: a follower that sends a fetch request before the new leader is ready waits this long, which delays acks=all writes";
     file.set_default("replica.fetch.backoff.ms", FETCH_BACKOFF_MS.to_string(), why);
     let why = "instead of the default 500: after a failover, followers fetch from the new leader only when their current fetch request has ended, so a shorter wait lets writes continue sooner";
     file.set_default("replica.fetch.wait.max.ms", FETCH_WAIT_MS.to_string(), why);
+    tuning::set_properties(&mut file);
     if config.disks.write_back == WriteBack::Always {
         let why = "[disks] write_back: each replica syncs a record before that is acknowledged";
         file.set_default("log.flush.interval.messages", "1", why);

@@ -1,6 +1,8 @@
 //! Defaults that must suit large nodes as well as small ones.
 
 use kafka_node::model::Role;
+use kafka_node::plan::diff::{Started, differences};
+use kafka_node::plan::tuning::is_lacking;
 use kafka_node::plan::{HostFacts, make};
 
 use crate::builder::{GIB, THREE_NODES, facts, read};
@@ -85,4 +87,23 @@ fn defaults_with_zookeeper_do_not_shorten_the_times_of_an_operator() {
     assert_eq!([40_000, 60_000].map(longest), [None, Some("60000".to_owned())]);
     let pause = |property| beside(property, Role::Kafka, "controlled.shutdown.retry.backoff.ms");
     assert_eq!(["", "'controlled.shutdown.max.retries' = 10"].map(pause), [Some("1000".to_owned()), None]);
+}
+
+#[test]
+fn a_broker_without_the_tuning_lacks_only_defaults_unless_the_operator_asks_for_one() {
+    let edits = |settings: &str| {
+        let plan = make(read("kafkanode1", &format!("{settings}\n{KRAFT}")), machine(8, 2));
+        let spec = plan.service(Role::Kafka).expect("a broker");
+        let is_old = |text: &&str| !["buffer.bytes", "-Xlog:async"].iter().any(|it| text.contains(it));
+        let options = spec.args.iter().map(|arg| arg.text.as_str()).filter(is_old).map(str::to_owned);
+        let argv = [spec.program.display().to_string()].into_iter().chain(options).collect();
+        let files =
+            spec.files.iter().map(|file| Some(Vec::from_iter(file.text.lines().filter(is_old)).join("\n").into()));
+        let all = differences(spec, &Started { argv, cut: false, files: files.collect() });
+        assert_eq!(all.len(), 4, "{all:?}");
+        all.iter().filter(|it| !is_lacking(&plan.config, it)).count()
+    };
+    assert_eq!(edits(""), 0);
+    assert_eq!(edits("kafka.properties.'socket.receive.buffer.bytes' = -1"), 1);
+    assert_eq!(edits("kafka.jvm_options = ['-Xlog:async']"), 1);
 }

@@ -118,6 +118,9 @@ fn update_and_go_back(bed: &mut Bed, net: &str) {
     succeeds(bed, 2, "roll status --watch", "the rolling restart is done");
 
     let before = jvms(bed);
+    succeeds(bed, 1, "plan --diff", "these new defaults count from the next restart");
+    succeeds(bed, 1, "apply --yes", "");
+    assert_eq!(jvms(bed), before, "apply has restarted a JVM for a new default");
     succeeds(bed, 3, "roll restart", "the rolling restart is done");
     assert!(jvms(bed).iter().zip(before).all(|(now, before)| *now != before), "a node has not restarted");
     assert_supervisors(bed, [new, new, new]);
