@@ -1,7 +1,7 @@
 //! The way of a record with `acks=all`: the leader appends it, the followers fetch it, and it is acknowledged when all
 //! in-sync replicas have it. A follower truncates whatever its leader lacks.
 
-use kafka_node_core::model::SessionId;
+use kafka_node_core::model::{Rng, SessionId};
 
 use crate::broker_id;
 use crate::clock::{SEC, Time};
@@ -95,18 +95,25 @@ impl World {
             let is_held_up = self.now < self.hosts[follower].lags_until;
             // A follower misses a tick now and then, so that the replicas differ, but never two in a row.
             let is_late = (self.now / SEC + follower as u64).is_multiple_of(2) && self.now.is_multiple_of(SEC);
-            if self.works(follower) && !is_held_up && !(is_late && self.rng.chance(60)) {
+            let mut luck = self.luck_of(follower, index);
+            if self.works(follower) && !is_held_up && !(is_late && luck.chance(60)) {
                 self.follow(follower, leader, index, partition)?;
             }
             // A schedule's lag stands for one that has begun half a minute earlier.
             let is_behind = self.now - self.ledgers[index].followers[follower].caught_up_at > MOST_LAG
-                || (is_held_up && self.serves(follower) && self.rng.chance(10));
+                || (is_held_up && self.serves(follower) && luck.chance(10));
             if is_in_sync && is_behind && self.readable().is_some() {
                 let has_eligible = self.has_eligible();
                 self.change(|image| image.elect(index, Cause::Leaves(broker_id(follower)), has_eligible));
             }
         }
         Ok(())
+    }
+
+    /// It does not depend on how many numbers the nodes have drawn, so a schedule and its twin have the same luck.
+    fn luck_of(&self, follower: usize, index: usize) -> Rng {
+        let parts = [self.now, follower as u64, index as u64];
+        Rng::new(parts.into_iter().fold(self.seed, |seed, part| Rng::new(seed).next_u64() ^ part))
     }
 
     fn follow(&mut self, follower: usize, leader: usize, index: usize, partition: &Partition) -> Result<(), Broken> {

@@ -308,7 +308,8 @@ fn a_quota_that_the_operator_sets_meanwhile_stays_and_what_leaks_is_named() {
     world.go(&[SetQuota(Entity::client("p0"), 1e8), SetQuota(Entity::client("p1"), 2e8), Pass(5 * MIN)]);
     world.quotas.edit().remove(&Entity::client("p1"));
     let nameless = Client { library: Library::Nameless, ..Client::java("", "orders", MIB / 10) };
-    world.go(&[SetQuota(Entity::client("p0"), 5e4), Produce(nameless), Pass(MIN)]);
+    // The leak is a mean over the last two minutes.
+    world.go(&[SetQuota(Entity::client("p0"), 5e4), Produce(nameless), Pass(2 * MIN)]);
     assert!(["of orders", "\"p0\""].iter().all(|words| says(&world, 0, Code::BrakeLeaks, words)), "{world}");
     make_room(&mut world, 400 * SEC);
     assert_eq!(*world.quotas.values(), [(Entity::client("p0"), 5e4)].into(), "{world}");
