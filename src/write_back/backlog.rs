@@ -80,7 +80,7 @@ impl Backlog {
             self.changes.watch(&name);
             let (partition, unsynced) = Partition::look(&self.log_dir.join(&name), self.partitions.remove(&name))?;
             self.partitions.extend(partition.map(|it| (name.clone(), it)));
-            if !unsynced.is_empty() {
+            if !unsynced.files.is_empty() {
                 batch.push((name, unsynced));
             }
         }

@@ -19,8 +19,14 @@ const OLD: Duration = Duration::from_secs(3600);
 /// The time of a file is coarser than the clock.
 const TICK: Duration = Duration::from_millis(20);
 
-/// The files that need a sync: segments, and after a roll their directory.
-pub(super) type Unsynced = Vec<Arc<File>>;
+/// What needs a sync.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    /// Segments, and after a roll their directory.
+    pub files: Vec<Arc<File>>,
+    /// By how much the last segment has grown.
+    pub bytes: u64,
+}
 
 pub(super) struct Partition {
     end: End,
@@ -46,8 +52,8 @@ impl Partition {
     /// The partition as it is now, or `None` without a record, and what has changed since it was `synced`.
     pub(super) fn look(directory: &Path, synced: Option<Partition>) -> io::Result<(Option<Partition>, Unsynced)> {
         let segments = unless_gone(segments(directory))?.unwrap_or_default();
-        let Some(last) = segments.last() else { return Ok((None, Vec::new())) };
-        let Some(file) = unless_gone(fs::metadata(&last.path))? else { return Ok((None, Vec::new())) };
+        let Some(last) = segments.last() else { return Ok((None, Unsynced::default())) };
+        let Some(file) = unless_gone(fs::metadata(&last.path))? else { return Ok((None, Unsynced::default())) };
         let modified = file.modified()?;
         let is_settled = modified.elapsed().is_ok_and(|age| age > TICK);
         let end = End { segment: last.first_offset, inode: file.ino(), length: file.len(), modified, is_settled };
@@ -55,17 +61,19 @@ impl Partition {
         let open = synced.and_then(|it| it.open);
         let has_news = match before {
             Some(before) => before != end || !before.is_settled,
-            None if segments.len() == 1 && end.length == 0 => return Ok((None, Vec::new())),
+            None if segments.len() == 1 && end.length == 0 => return Ok((None, Unsynced::default())),
             None => end.modified.elapsed().unwrap_or_default() < OLD,
         };
         if !has_news {
-            return Ok((Some(Partition { end, open }), Vec::new()));
+            return Ok((Some(Partition { end, open }), Unsynced::default()));
         }
-        let is_same_segment = before.is_some_and(|it| (it.segment, it.inode) == (end.segment, end.inode));
+        let same_segment = before.filter(|it| (it.segment, it.inode) == (end.segment, end.inode));
+        let is_same_segment = same_segment.is_some();
+        let bytes = end.length.saturating_sub(same_segment.map_or(0, |it| it.length));
         if is_same_segment && let Some(file) = open {
-            return Ok((Some(Partition { end, open: Some(file.clone()) }), vec![file]));
+            return Ok((Some(Partition { end, open: Some(file.clone()) }), Unsynced { files: vec![file], bytes }));
         }
-        let mut files = Unsynced::new();
+        let mut files = Vec::new();
         let mut open = None;
         for segment in unsynced(&segments, before.map(|it| it.segment)) {
             open = unless_gone(File::open(&segment.path))?.map(Arc::new);
@@ -74,7 +82,7 @@ impl Partition {
         if !is_same_segment {
             files.extend(unless_gone(File::open(directory))?.map(Arc::new));
         }
-        Ok((Some(Partition { end, open }), files))
+        Ok((Some(Partition { end, open }), Unsynced { files, bytes }))
     }
 }
 
@@ -112,9 +120,12 @@ mod tests {
         for name in ["00.log", "17.log", "17.index", "20.log.deleted", "dump.log"] {
             fs::write(dir.path().join(name), "record").unwrap();
         }
-        let (partition, files) = Partition::look(dir.path(), None).unwrap();
-        assert_eq!((partition.as_ref().unwrap().end.segment, files.len()), (17, 3));
-        let (partition, files) = Partition::look(&dir.path().join("gone-0"), partition).unwrap();
-        assert!(partition.is_none() && files.is_empty());
+        let (partition, unsynced) = Partition::look(dir.path(), None).unwrap();
+        assert_eq!((partition.as_ref().unwrap().end.segment, unsynced.files.len(), unsynced.bytes), (17, 3, 6));
+        fs::write(dir.path().join("17.log"), "record, more").unwrap();
+        let (partition, unsynced) = Partition::look(dir.path(), partition).unwrap();
+        assert_eq!((unsynced.files.len(), unsynced.bytes), (1, 6));
+        let (partition, unsynced) = Partition::look(&dir.path().join("gone-0"), partition).unwrap();
+        assert!(partition.is_none() && unsynced.files.is_empty());
     }
 }

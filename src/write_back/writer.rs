@@ -28,7 +28,7 @@ use crate::model::Moment;
 use crate::start_guard::disks::CLEAN_STOP;
 
 use super::backlog::{Backlog, Time};
-use super::pace::{self, Pace};
+use super::pace::{self, Batch, Pace};
 use super::partition::Unsynced;
 use super::risk::Progress;
 use super::{kernel, last_run, mark, write_errors};
@@ -154,8 +154,9 @@ impl<'a> Writer<'a> {
         for _ in 0..pace::batches_in(period) {
             self.end.sleep(pause)?;
             let batch_began = self.clock.now();
-            syncs += self.sync_batch(backlog)?;
-            pause = self.pace.after_batch(batch_began, self.clock.now());
+            let batch = self.sync_batch(backlog)?;
+            syncs += batch.partitions;
+            pause = self.pace.after_batch(batch, batch_began, self.clock.now());
             if backlog.is_empty() {
                 break;
             }
@@ -203,8 +204,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Returns the number of partitions.
-    fn sync_batch(&mut self, backlog: &mut Backlog) -> Result<usize, Stop> {
+    fn sync_batch(&mut self, backlog: &mut Backlog) -> Result<Batch, Stop> {
         let batch = backlog.next_batch().map_err(Stop::Failed)?;
         let results = thread::scope(|scope| {
             let threads = batch.iter().map(|(_, files)| thread::Builder::new().spawn_scoped(scope, || sync(files)));
@@ -217,7 +217,7 @@ impl<'a> Writer<'a> {
         if !batch.is_empty() {
             self.mark_due = Moment::ZERO;
         }
-        Ok(batch.len())
+        Ok(Batch { partitions: batch.len(), bytes: batch.iter().map(|(_, unsynced)| unsynced.bytes).sum() })
     }
 
     /// Of the `results` by partition, a write error counts before any other failure.
@@ -280,8 +280,8 @@ impl End {
     }
 }
 
-fn sync(files: &Unsynced) -> io::Result<()> {
-    files.iter().try_for_each(|file| File::sync_data(file))
+fn sync(unsynced: &Unsynced) -> io::Result<()> {
+    unsynced.files.iter().try_for_each(|file| File::sync_data(file))
 }
 
 #[cfg(test)]

@@ -15,6 +15,13 @@ pub const BATCH: usize = 8;
 const SYNCS_A_SECOND: u32 = 32;
 /// The syncs take one of so many parts of the time.
 const PARTS: u32 = 3;
+/// Linux would have merged small syncs into fewer writes, so they get less of the time. A cloud's HDD volume, which Linux
+/// takes for an SSD, charges each write like one of 1 MB, and earns credits for only 15 % of its speed.
+const PARTS_IF_SMALL: u32 = 8;
+/// A sync of fewer bytes spends most of its writes on the journal and on a block that is not full.
+const SMALL_SYNC: u64 = 2 << 20;
+/// The smallest of those volumes takes this long for a small batch. Any further time has another cause.
+const LONGEST_SMALL_BATCH: Duration = Duration::from_secs(1);
 /// What they may take at once, so that one slow batch delays no other.
 const CREDIT: Duration = Duration::from_millis(500);
 /// A batch that takes longer has met a stall, and says nothing about the speed of the disk after it.
@@ -29,6 +36,14 @@ pub struct Pace {
     last_rest: Duration,
 }
 
+/// What a batch has synced.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Batch {
+    pub partitions: usize,
+    /// The new records of all of them.
+    pub bytes: u64,
+}
+
 /// The most batches of a round.
 pub fn batches_in(period: Duration) -> usize {
     ((period * SYNCS_A_SECOND).as_secs() as usize).div_ceil(BATCH).max(1)
@@ -36,8 +51,12 @@ pub fn batches_in(period: Duration) -> usize {
 
 impl Pace {
     /// The pause after a batch.
-    pub fn after_batch(&mut self, began: Moment, now: Moment) -> Duration {
-        self.paid_at = self.paid_at.max(began) + now.since(began).min(LONGEST_BATCH) * PARTS;
+    pub fn after_batch(&mut self, batch: Batch, began: Moment, now: Moment) -> Duration {
+        let took = now.since(began);
+        self.paid_at = self.paid_at.max(began) + took.min(LONGEST_BATCH) * PARTS;
+        if batch.bytes < SMALL_SYNC * batch.partitions as u64 {
+            self.paid_at = self.paid_at + took.min(LONGEST_SMALL_BATCH) * (PARTS_IF_SMALL - PARTS);
+        }
         self.paid_at.since(now + CREDIT * (PARTS - 1))
     }
 
@@ -61,14 +80,17 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
+    const SMALL: Batch = Batch { partitions: BATCH, bytes: 100_000 };
+    const LARGE: Batch = Batch { partitions: BATCH, bytes: 100_000_000 };
+
     /// The time of 100 rounds, and the part of it in which the disk worked.
-    fn rounds(batches: u32, each: Duration) -> (Duration, f64) {
+    fn rounds(batch: Batch, batches: u32, each: Duration) -> (Duration, f64) {
         let mut pace = Pace::default();
         let mut now = Moment::ZERO;
         for _ in 0..100 {
             let began = now;
             for _ in 0..batches {
-                now = now + each + pace.after_batch(now, now + each);
+                now = now + each + pace.after_batch(batch, now, now + each);
             }
             now = now + pace.after_round(now.since(began), SECOND, batches as usize * BATCH);
         }
@@ -77,14 +99,23 @@ mod tests {
 
     #[test]
     fn a_disk_that_keeps_up_gets_a_round_in_each_period() {
-        assert_eq!(rounds(2, SECOND / 100).0, SECOND * 100);
-        assert_eq!(rounds(4, SECOND / 20).0, SECOND * 100);
+        assert_eq!(rounds(SMALL, 4, SECOND / 40).0, SECOND * 100);
+        assert_eq!(rounds(LARGE, 4, SECOND / 20).0, SECOND * 100);
     }
 
     #[test]
     fn a_slow_disk_keeps_two_thirds_of_its_time() {
         for (batches, each) in [(4, SECOND / 2), (2, SECOND), (1, SECOND * 9)] {
-            assert!((0.33..0.34).contains(&rounds(batches, each).1));
+            assert!((0.33..0.34).contains(&rounds(LARGE, batches, each).1));
+        }
+    }
+
+    #[test]
+    fn small_syncs_spend_fewer_credits_than_an_hdd_volume_earns() {
+        // The writes a second that it bears in a burst, and for ever: st1 with 125 GB, 1 TB and 2 TB, and sc1 with 1 TB.
+        for (burst, baseline) in [(31, 5.0), (250, 40.0), (500, 80.0), (80, 12.0)] {
+            let (_, share) = rounds(SMALL, 4, SECOND * 3 * BATCH as u32 / burst);
+            assert!(share * f64::from(burst) < baseline, "{share} of {burst}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use kafka_node_core::model::Automatic;
 use kafka_node_core::node::{Input, Reading, WriterOrder};
-use kafka_node_core::write_back::pace::Pace;
+use kafka_node_core::write_back::pace::{Batch, Pace};
 use kafka_node_core::write_back::risk::Progress;
 
 use crate::clock::{Time, to_duration, to_time};
@@ -22,6 +22,7 @@ struct Thread {
     next_round: Time,
     /// When the round began that is under way, and the end of each log by then.
     round: Option<(Time, Vec<(usize, u64)>)>,
+    batch: Batch,
     /// The last report was [`Progress::Complete`].
     is_complete: bool,
 }
@@ -72,6 +73,7 @@ impl World {
                 (false, false) | (true, true) => None,
             };
             thread.is_complete = ends.is_empty();
+            thread.batch = Batch { partitions: ends.len(), bytes: logs.values().map(|log| log.dirty()).sum() };
             thread.round = (!ends.is_empty()).then_some((self.now, ends));
         }
         for (partition, end) in thread.round.iter().flat_map(|(_, ends)| ends) {
@@ -99,7 +101,8 @@ impl World {
         }
         let syncs = ends.len() + 1; // with the mark
         content.synced_before = Some(synced_before);
-        let pause = thread.pace.after_batch(now - took, now).max(thread.pace.after_round(took, order.period, syncs));
+        let pause = thread.pace.after_batch(thread.batch, now - took, now);
+        let pause = pause.max(thread.pace.after_round(took, order.period, syncs));
         thread.round = None;
         thread.next_round = self.now + to_time(pause);
         Some(Progress::Behind(took))
