@@ -183,7 +183,9 @@ fn judge(machine: &SilentMachine, report: &FetchReport, asked: Moment, led_since
     if silence < suspect || now.since(machine.missed_at) > OUTAGE_FRESH {
         return Verdict::Undecided;
     }
-    match (silence >= dead, report.is_own) {
+    // A quick election does not shorten the time for which a machine may be frozen.
+    let is_over = silence >= dead && (silence >= FETCH_SILENCE || asked.since(machine.since) >= FETCH_SILENCE);
+    match (is_over, report.is_own) {
         (false, true) => return Verdict::Undecided,
         (false, false) => return Verdict::Suspect,
         (true, true) => return Verdict::NothingToDo,
@@ -276,5 +278,21 @@ impl Supervisor {
         self.fencing.add(now, whose, epoch);
         self.fetches.fencing = Some((node.clone(), now + FENCE_EAGER));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quick_election_does_not_shorten_the_silence_of_a_frozen_machine() {
+        let at = |millis| Moment::ZERO + Duration::from_millis(millis);
+        let node = NodeName::new("frozen");
+        let brokers = vec![(node.clone(), None), (NodeName::new("other"), Some(Duration::ZERO))];
+        let report = FetchReport { epoch: 2, is_own: false, brokers, absent_voters: vec![node.clone()] };
+        let machine = SilentMachine { node, heard_at: at(0), since: at(1000), missed_at: at(3400), second: None };
+        let verdicts = [3500, 3999, 4000].map(|now| judge(&machine, &report, at(now), at(3000), at(now)));
+        assert_eq!(verdicts, [Verdict::Suspect, Verdict::Suspect, Verdict::Dead]);
     }
 }

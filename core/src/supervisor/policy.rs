@@ -223,8 +223,8 @@ pub const OUTAGE_LIMIT: Duration = Duration::from_secs(40);
 /// A KRaft broker on a silent machine is fenced if it has fetched no metadata for this long: enough to find a newly
 /// elected controller after one request that has timed out.
 pub const FETCH_SILENCE: Duration = Duration::from_secs(3);
-/// Replaces [`FETCH_SILENCE`] after an election, for a machine with a voter. The election and [`MACHINE_LOOKS`] have each
-/// taken two seconds by then.
+/// How long a machine with a voter gets to appear at a newly elected controller, if its kernel has been silent for
+/// [`FETCH_SILENCE`].
 pub const VOTER_SILENCE: Duration = Duration::from_millis(400);
 /// A broker or controller that works fetches metadata twice a second, and so certainly within this time.
 pub const FETCHES_WITHIN: Duration = Duration::from_millis(1500);
