@@ -12,6 +12,7 @@ use super::dynamic::{UpdateMode, update_mode};
 use super::java_flags::{EXITS_ON_FULL_HEAP, LATE_JIT, SURVIVES_FULL_HEAP};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
+use super::tuning::ASYNC_LOG;
 use super::{OFFLINE, ServiceSpec, failover, log_times, shutdown};
 
 /// The name of a difference in the command line.
@@ -148,6 +149,8 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     if started.cut {
         // The last argument may be cut in the middle, and the arguments after it are unknown.
         present.pop();
+        // An option that the JVM only lacks would push another one over that end.
+        wanted.retain(|arg| *arg != ASYNC_LOG || present.contains(arg));
         wanted.truncate(present.len());
     }
     let (mut removed, mut added) = (only_in(&present, &wanted), only_in(&wanted, &present));

@@ -30,7 +30,7 @@ const PROPERTIES: [(&str, &str, &str); 3] = [
 
 /// It follows the machine, and only a start uses it.
 pub(super) const RECOVERY_THREADS: &str = "num.recovery.threads.per.data.dir";
-const ASYNC_LOG: &str = "-Xlog:async";
+pub(super) const ASYNC_LOG: &str = "-Xlog:async";
 
 pub(super) fn set_properties(file: &mut Properties) {
     for (key, value, why) in PROPERTIES {

@@ -91,7 +91,7 @@ fn defaults_with_zookeeper_do_not_shorten_the_times_of_an_operator() {
 
 #[test]
 fn a_broker_without_the_tuning_lacks_only_defaults_unless_the_operator_asks_for_one() {
-    let edits = |settings: &str| {
+    let edits = |settings: &str, cut: bool| {
         let plan = make(read("kafkanode1", &format!("{settings}\n{KRAFT}")), machine(8, 2));
         let spec = plan.service(Role::Kafka).expect("a broker");
         let is_old = |text: &&str| !["buffer.bytes", "-Xlog:async"].iter().any(|it| text.contains(it));
@@ -99,11 +99,11 @@ fn a_broker_without_the_tuning_lacks_only_defaults_unless_the_operator_asks_for_
         let argv = [spec.program.display().to_string()].into_iter().chain(options).collect();
         let files =
             spec.files.iter().map(|file| Some(Vec::from_iter(file.text.lines().filter(is_old)).join("\n").into()));
-        let all = differences(spec, &Started { argv, cut: false, files: files.collect() });
-        assert_eq!(all.len(), 4, "{all:?}");
+        let all = differences(spec, &Started { argv, cut, files: files.collect() });
+        assert!(all.len() >= 3, "{all:?}");
         all.iter().filter(|it| !is_lacking(&plan.config, it)).count()
     };
-    assert_eq!(edits(""), 0);
-    assert_eq!(edits("kafka.properties.'socket.receive.buffer.bytes' = -1"), 1);
-    assert_eq!(edits("kafka.jvm_options = ['-Xlog:async']"), 1);
+    assert_eq!([edits("", false), edits("", true)], [0, 0]);
+    assert_eq!(edits("kafka.properties.'socket.receive.buffer.bytes' = -1", false), 1);
+    assert_eq!(edits("kafka.jvm_options = ['-Xlog:async']", false), 1);
 }
