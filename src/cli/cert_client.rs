@@ -21,7 +21,7 @@ use crate::config::security::{ADMIN_USER, NODE_USER, SecurityPhase, ZOOKEEPER_JA
 use crate::config::{self, Config, Source};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::node_config::load_in_phase;
-use crate::security::bundles::{CertError, Directory};
+use crate::security::bundles::{CertError, Directory, Timeouts};
 use crate::setup::quoted;
 
 use super::common::{block_on, fail, print};
@@ -45,6 +45,9 @@ pub(super) struct ClientArgs {
     /// Consumer group that it may use; repeatable
     #[arg(long = "group", value_name = "GROUP", value_parser = group)]
     groups: Vec<String>,
+    /// Add short timeouts, with which a producer gives up a dead broker in seconds; they do not suit a consumer
+    #[arg(long)]
+    producer: bool,
     /// Replace the password of an existing user; its new connections then need the new files
     #[arg(long)]
     new_password: bool,
@@ -189,7 +192,7 @@ impl Application<'_, '_> {
     }
 
     async fn create(&mut self, config: &Config, mut broker: BrokerClient, kept: Option<String>) -> Result<(), Failure> {
-        let ClientArgs { name, topics, groups, new_password } = self.args;
+        let ClientArgs { name, topics, groups, new_password, .. } = self.args;
         let cluster = broker.metadata(Some(&[]), CLUSTER_TIMEOUT).await.map_err(unavailable)?;
         if !config.uses_controllers() {
             let address = cluster.controller_address().ok_or_else(|| unavailable("no controller is active"))?;
@@ -304,7 +307,8 @@ impl Application<'_, '_> {
             let secured = node.listeners.iter().find(|it| it.protocol == "SASL_SSL" && it.advertised.port == port);
             secured.map_or_else(|| format!("{}:{port}", node.address), |it| it.advertised.to_string())
         }));
-        let password = self.directory.write_client(&self.args.name, kept, &servers.join(","))?;
+        let timeouts = if self.args.producer { Timeouts::ForProducer } else { Timeouts::OfLibrary };
+        let password = self.directory.write_client(&self.args.name, kept, &servers.join(","), timeouts)?;
         let files = self.directory.client_files(&self.args.name);
         self.lines.push(format!(
             "The application needs one of these files. Each has the password, so keep it secret:\n  \

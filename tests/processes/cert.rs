@@ -324,6 +324,11 @@ fn client_keeps_its_password_prints_none_and_follows_the_ca() {
     }
     assert_eq!(settings()["bootstrap.servers"], "One.example:9094");
 
+    assert!(text("properties").contains("\nsend.buffer.bytes=-1\n") && !text("properties").contains("timeout"));
+    desk.run("cert client app --producer", 0, "");
+    assert!(text("properties").contains("\nrequest.timeout.ms=3500\n"));
+    assert_eq!(settings()["enable.idempotence"], "true");
+
     let first = password();
     desk.run("cert new-authority", 0, "run kafka-node cert client USER");
     desk.run("cert client app", 0, "--topic TOPIC --group GROUP");

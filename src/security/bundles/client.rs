@@ -16,6 +16,28 @@ use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_dire
 const MECHANISM: &str = "SCRAM-SHA-512";
 const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
+/// The client's own sizes allow 64 or 128 kB for each round trip. librdkafka leaves them to Linux by itself.
+const JAVA_BUFFERS: &str = "send.buffer.bytes=-1\nreceive.buffer.bytes=-1\n";
+/// A connection gets twice the time after a failure, because its login needs about six round trips.
+const JAVA_PRODUCER: &str = "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200\n";
+const LIBRDKAFKA_PRODUCER: [(&str, &str); 6] = [
+    ("socket.timeout.ms", "4000"),
+    ("request.timeout.ms", "3500"),
+    ("socket.connection.setup.timeout.ms", "4000"),
+    ("topic.metadata.refresh.interval.ms", "1000"),
+    // The default. It would otherwise fall to three of those intervals.
+    ("metadata.max.age.ms", "900000"),
+    ("enable.idempotence", "true"),
+];
+
+/// How soon an application gives up a broker that does not respond.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timeouts {
+    OfLibrary,
+    /// A consumer would repeat a slow fetch for ever with these, and an admin client a slow change.
+    ForProducer,
+}
+
 pub(crate) struct ClientFiles {
     /// Properties with the CA inside. Later commands read the password here.
     pub java: PathBuf,
@@ -62,12 +84,22 @@ impl Directory<'_> {
     }
 
     /// Writes the files of `user`, with the `kept` password or else a new one. Returns the password.
-    pub fn write_client(&mut self, user: &str, kept: Option<String>, servers: &str) -> Result<String> {
+    pub fn write_client(
+        &mut self,
+        user: &str,
+        kept: Option<String>,
+        servers: &str,
+        timeouts: Timeouts,
+    ) -> Result<String> {
         let (authority, files) = (self.open()?, self.client_files(user));
         let password = kept.map_or_else(issue::password, Ok)?;
         let ca = String::from_utf8_lossy(&pem_of(&authority.trusted)).into_owned();
+        let (java_timeouts, librdkafka_timeouts) = match timeouts {
+            Timeouts::OfLibrary => ("", &[][..]),
+            Timeouts::ForProducer => (JAVA_PRODUCER, &LIBRDKAFKA_PRODUCER[..]),
+        };
         let java = format!(
-            "bootstrap.servers={servers}\n{}\
+            "bootstrap.servers={servers}\n{JAVA_BUFFERS}{java_timeouts}{}\
              # Clients before Kafka 2.7 read no PEM. Give them {TRUST_STORE}, and replace the two lines below by\n\
              # ssl.truststore.type=PKCS12, ssl.truststore.location=FILE and ssl.truststore.password={PUBLIC_PASSWORD}.\n\
              ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",
@@ -83,6 +115,7 @@ impl Directory<'_> {
             // Before 2.0, librdkafka checks no host name by default.
             ("ssl.endpoint.identification.algorithm", "https"),
         ]);
+        settings.extend(librdkafka_timeouts.iter().copied());
         let lines = String::from_iter(settings.iter().map(|(key, value)| format!("{key}={value}\n")));
         let kcat = format!("{lines}ssl.ca.location={}\n", self.path.join(CA).display());
         settings.insert("ssl.ca.pem", &ca);

@@ -34,7 +34,7 @@ use super::file::{is_missing, read_file};
 use super::keystore::Identity;
 use super::{chain, tls};
 
-pub(crate) use client::scram_login;
+pub(crate) use client::{Timeouts, scram_login};
 pub(crate) use issue::trust_store;
 use issue::{AUTHORITY_DAYS, Signer};
 pub(crate) use read::{Summary, summaries};

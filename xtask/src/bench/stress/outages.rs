@@ -12,11 +12,11 @@ use super::trial::Trial;
 use crate::cluster::wire;
 use crate::load::{PARTITIONS, TOPIC};
 
-/// What `docs/guides/clients.md` advises.
-const ADVICE_FOR_JAVA: &str =
-    "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200\nsocket.connection.setup.timeout.max.ms=1200";
-const ADVICE_FOR_LIBRDKAFKA: &str = "socket.timeout.ms=8000\nrequest.timeout.ms=8000\n\
-                                     socket.connection.setup.timeout.ms=4000\ntopic.metadata.refresh.interval.ms=5000";
+/// What `kafka-node cert client --producer` writes.
+const ADVICE_FOR_JAVA: &str = "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200";
+const ADVICE_FOR_LIBRDKAFKA: &str = "socket.timeout.ms=4000\nrequest.timeout.ms=3500\n\
+                                     socket.connection.setup.timeout.ms=4000\ntopic.metadata.refresh.interval.ms=1000\n\
+                                     metadata.max.age.ms=900000\nenable.idempotence=true";
 /// The clients have connected to all brokers by then.
 const SETTLES: Duration = Duration::from_secs(2);
 /// A gap has ended if it is this much shorter than the time since the fault.
