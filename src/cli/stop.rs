@@ -18,7 +18,7 @@ use crate::config::Gate;
 use crate::config::{Config, Node};
 use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::proc::is_running;
-use crate::model::Presence;
+use crate::model::{NodeState, Presence};
 use crate::report::ask::{self, ControlError};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -82,8 +82,7 @@ pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
 /// Before a stop that is not safe for the cluster, asks an operator at a terminal. A script gets a refusal.
 fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
     let is_asked = !args.now && !args.yes && config.stop.gate == Gate::Shutdown && config.nodes.len() > 1;
-    let is_ready = || ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.ready);
-    if !is_asked || !is_ready() {
+    if !is_asked || !may_be_needed(config) {
         return Ok(());
     }
     print("checking whether the cluster can do without this node; --yes skips this");
@@ -102,6 +101,16 @@ fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
         return Err(fail(Exit::TryLater, "the node was not stopped\n  help: try again later; --yes stops it anyway"));
     }
     confirm("Stop it anyway?", "the node was not stopped")
+}
+
+/// Whether the cluster may need this node. One that is not ready can still have the deciding vote.
+fn may_be_needed(config: &Config) -> bool {
+    match ask::status(&config.paths.runtime_dir) {
+        Ok(report) => !report.node.serves_nothing && report.node.state != NodeState::Stopping.to_string(),
+        Err(ControlError::NoAnswer { .. } | ControlError::Refused { .. }) => true,
+        // The request to stop fails with the same error.
+        Err(ControlError::NotRunning { .. } | ControlError::NotAllowed { .. }) => false,
+    }
 }
 
 /// Prints what the stop is waiting for, until the supervisor has exited.

@@ -64,6 +64,9 @@ pub struct NodeReport {
     pub state: String,
     /// Whether the node has reached the configured readiness level.
     pub ready: bool,
+    /// The cluster does not need this node now, so a stop needs no safety check. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub serves_nothing: bool,
     /// One line of text for the operator.
     pub status: String,
     /// When the node entered this state.
@@ -253,6 +256,7 @@ impl StatusReport {
         let node = NodeReport {
             state: view.state.to_string(),
             ready: view.ready,
+            serves_nothing: view.serves_nothing,
             status: view.status.clone(),
             since: time_of(view.since),
             ..identity.clone()
@@ -386,6 +390,7 @@ mod tests {
             watchdog: Default::default(),
             state: NodeState::Starting,
             ready: false,
+            serves_nothing: false,
             status: "zookeeper follower; kafka: broker-starting: the broker is starting".into(),
             since: second(5),
             services: vec![

@@ -364,6 +364,8 @@ pub struct NodeView {
     pub state: NodeState,
     /// The node is at the configured readiness level.
     pub ready: bool,
+    /// The cluster does not need this node now, so a stop needs no safety check.
+    pub serves_nothing: bool,
     /// One line for people: STATUS= for systemd, and `status` in JSON.
     pub status: String,
     /// Since when the node is in this state.

@@ -20,6 +20,7 @@ impl Supervisor {
         NodeView {
             state: self.state,
             ready: self.state == NodeState::Ready,
+            serves_nothing: self.serves_nothing(now),
             status: self.status_line(&services, &waiting_for),
             since: self.state_since,
             services,

@@ -120,6 +120,24 @@ fn an_unsafe_stop_needs_a_confirmation_at_a_terminal_and_yes_in_a_script() {
     assert!(script.wait_with_output().expect("it exits").status.success());
 }
 
+#[test]
+fn a_node_that_is_not_ready_stops_unasked_only_if_it_serves_nothing() {
+    let mut node = member(103, [103, 101, 102], "serve leader 0");
+    let stop = |node: &Node| node.spawn(&["stop"]).wait_with_output().expect("it exits").status.code();
+    node.run();
+    node.status_with("waiting", |status| waits_for(status, "no response from n101, n102"));
+    let script = node.spawn(&["stop"]);
+    assert_eq!(node.end(), 3);
+    assert!(script.wait_with_output().expect("it exits").status.success());
+
+    let mut node = with_data(node);
+    remove_a_directory_with_a_duplicate(&node);
+    node.run();
+    let votes = node.status_with("a vote", |status| status["services"]["zookeeper"]["role"] == "leader");
+    assert_eq!(votes["node"]["ready"], false);
+    assert_eq!(stop(&node), Some(75));
+}
+
 /// Gives the node Java 17, and Kafka 4.4.0 in the directory `home`.
 fn install_kafka_4(node: &Node, home: &str) {
     fs::write(node.path("java/release"), "JAVA_VERSION=\"17.0.15\"\n").expect("written");
