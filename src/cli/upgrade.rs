@@ -86,7 +86,7 @@ pub(super) struct UpgradeArgs {
     #[arg(long, short = 'y')]
     yes: bool,
     /// With --yes: repeat an upgrade that an operator has aborted or undone
-    #[arg(long, requires = "to")]
+    #[arg(long)]
     retry: bool,
     /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
     #[arg(long)]

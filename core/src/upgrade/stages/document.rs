@@ -59,6 +59,9 @@ pub struct Upgrade {
     /// What the nodes ran before.
     pub from: Release,
     pub to: Release,
+    /// If this is the way back: the version of Kafka that the undone upgrade led to, whether or not a node has run it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undoes: Option<String>,
     /// How long the new release must run before the protocol or the features are raised.
     pub soak_seconds: u64,
     /// An operator has agreed to the step after which there is no way back to ZooKeeper.
@@ -335,6 +338,7 @@ impl Upgrade {
             flow: Workflow::new(stages),
             from,
             to,
+            undoes: None,
             soak_seconds,
             through: false,
             leaves_zookeeper: false,
@@ -475,6 +479,11 @@ impl Upgrade {
         let begun = step.filter(|step| step.state != StepState::Waiting).and_then(|step| step.release.as_ref());
         let before = self.nodes.iter().find(|progress| progress.node == node.as_str()).map(|progress| &progress.runs);
         begun.or(before).or((self.state == RollState::Done).then_some(&self.to)).cloned()
+    }
+
+    /// Where `upgrade --back` leads after this upgrade. A repeated one never returns to the release that the first has left.
+    pub fn earlier_release(&self) -> &Release {
+        if self.undoes.is_some() { &self.to } else { &self.from }
     }
 
     /// Whether this is the way back from a migration.
@@ -706,6 +715,9 @@ impl Upgrade {
 
     /// How to return to the release before.
     pub fn way_back(&self, roll: Option<&RollDoc>) -> String {
+        if let Some(undone) = &self.undoes {
+            return format!("these steps are the way back; to upgrade again: kafka-node upgrade --to {undone}");
+        }
         let features = self.stages.iter().any(|stage| matches!(stage, Stage::Features(_)));
         let mut begun = self.stages.iter().take(self.done + usize::from(self.own_roll(roll).is_some()));
         let is_final = self.leaves_zookeeper || begun.any(|stage| *stage == Stage::Documents);

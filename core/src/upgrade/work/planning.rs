@@ -120,7 +120,7 @@ pub struct Planned {
 impl Request {
     /// The version of Kafka that the nodes will run, if this kind of cluster can get there.
     pub fn version<'a>(&'a self, known: &'a Known) -> Result<&'a str, Refusal> {
-        let earlier = || known.last.as_ref().map(|last| &last.from.kafka);
+        let earlier = || known.last.as_ref().map(|last| &last.earlier_release().kafka);
         let to = self.to.as_ref().or_else(earlier).ok_or(Refusal::NoEarlierRelease)?;
         if self.to.is_none() && known.last.as_ref().is_some_and(|last| last.leaves_zookeeper) {
             return Err(Refusal::NoWayBack);
@@ -133,20 +133,24 @@ impl Request {
         Ok(to)
     }
 
-    /// The upgrade in progress that this request replaces. Only the way back may do that.
+    /// The upgrade in progress that this request replaces. Only the way back may do that, and only once.
     pub fn replaces<'a>(&self, known: &'a Known, roll: Option<&RollDoc>) -> Result<Option<&'a Upgrade>, Refusal> {
         if let Some(last) = known.last.as_ref().filter(|last| last.is_disobeyed(roll)) {
             return Err(Refusal::InProgress { to: last.to.kafka.clone() });
         }
         match known.last.as_ref().filter(|last| !last.is_over(roll)) {
-            Some(current) if self.to.is_some() => Err(Refusal::InProgress { to: current.to.kafka.clone() }),
+            Some(current) if self.to.is_some() || current.undoes.is_some() => {
+                Err(Refusal::InProgress { to: current.to.kafka.clone() })
+            }
             current => Ok(current),
         }
     }
 
     /// The aborted upgrade to the same release. The last upgrade is over, or else [`Request::replaces`] has refused.
     fn continues<'a>(&self, known: &'a Known) -> Option<&'a Upgrade> {
-        known.last.as_ref().filter(|last| last.state != RollState::Done && self.to.as_ref() == Some(&last.to.kafka))
+        let last = known.last.as_ref()?;
+        let is_same = self.to.as_ref().map_or(last.undoes.is_some(), |to| *to == last.to.kafka);
+        (is_same && last.state != RollState::Done).then_some(last)
     }
 
     /// The requested release, if the last upgrade was the way back from it.
@@ -154,7 +158,7 @@ impl Request {
         let (last, to) = (known.last.as_ref()?, self.to.as_deref()?);
         let has_left_it = last.from.kafka == to && Version::of(&last.to.kafka) < Version::of(to);
         let has_left_kraft = last.returns_to_zookeeper() && known.migrates_for(to);
-        (has_left_it || has_left_kraft).then_some(to)
+        (last.undoes.as_deref() == Some(to) || has_left_it || has_left_kraft).then_some(to)
     }
 }
 
@@ -202,6 +206,9 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     let mut request = request.clone();
     request.skipped_features.extend(aborted.iter().flat_map(|it| it.skipped_features.clone()));
     let mut planned = plan_stages(&request, known)?;
+    if let (None, Some(last)) = (&request.to, &known.last) {
+        planned.upgrade.undoes = Some(last.undoes.as_ref().unwrap_or(&last.to.kafka).clone());
+    }
     let left_out = |name| format!("{name} stays as it is, because the aborted upgrade had --skip-feature {name}");
     planned.notes.extend(aborted.iter().flat_map(|it| &it.skipped_features).map(left_out));
     if planned.upgrade.stages.is_empty() {
@@ -354,7 +361,7 @@ fn change_of_release(
         notes.push(RESTARTS_AGAIN.to_owned());
     }
     let target = target(to, &runs);
-    let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(|last| &last.from) {
+    let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(Upgrade::earlier_release) {
         Some(from) if from.migration == target.migration => from.clone(),
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,
@@ -411,14 +418,14 @@ fn withdrawal(known: &Known, to: &str, answers: &[CheckAnswer], undone: &Upgrade
         return Err(Refusal::NoWayBack);
     }
     same_way(answers)?;
+    let earlier = undone.earlier_release();
     // After an interrupted way back, no broker may run Kafka 4 any more.
-    let returned =
-        || return_to_bridge(&undone.from, answers.iter().find(|it| it.ran_kafka_4)?.runs.of_quorum_members());
-    let oldest = oldest_return(&undone.from, answers.iter().map(|answer| &answer.runs)).or_else(returned);
+    let returned = || return_to_bridge(earlier, answers.iter().find(|it| it.ran_kafka_4)?.runs.of_quorum_members());
+    let oldest = oldest_return(earlier, answers.iter().map(|answer| &answer.runs)).or_else(returned);
     let note =
         |oldest: &Release| format!("the way back ends at Kafka {}, not {to}: {UNREADABLE_OFFSETS}", oldest.kafka);
     let notes = oldest.iter().map(note).collect();
-    let upgrade = Upgrade::withdraw(oldest.unwrap_or_else(|| undone.from.clone()), nodes(answers), 0);
+    let upgrade = Upgrade::withdraw(oldest.unwrap_or_else(|| earlier.clone()), nodes(answers), 0);
     let upgrade = upgrade.ok_or(Refusal::NoWayBack)?;
     refuse(to, obstacles(answers)).map(|()| Planned { upgrade, notes })
 }

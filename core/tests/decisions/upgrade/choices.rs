@@ -17,7 +17,7 @@ use kafka_node_core::upgrade::stages::aborted::former_choice;
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
 use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
-use kafka_node_core::upgrade::work::planning::{Known, Need, Question, Request, Unplanned, plan};
+use kafka_node_core::upgrade::work::planning::{Known, Need, Question, Request, Unplanned, Way, plan};
 use kafka_node_core::upgrade::work::tasks::Work;
 
 const NODES: [&str; 2] = ["n1", "n2"];
@@ -399,6 +399,51 @@ fn a_script_does_not_repeat_an_upgrade_that_was_undone() {
     assert!(started(&script, &after("4.4.0", "3.9.1")).is_err_and(|it| it.contains("--retry")));
     assert!(started(&usual(), &after("4.4.0", "3.9.1")).is_ok());
     assert!(started(&script, &after("3.8.0", "3.9.1")).is_ok());
+}
+
+/// After `last`, all nodes run `runs`, and can run any of these `releases`.
+fn following(last: &Upgrade, runs: &Release, releases: &[(&str, Option<&str>)]) -> Known {
+    let answers = NODES.map(|node| CheckAnswer { node: node.to_owned(), runs: runs.clone(), ..CheckAnswer::default() });
+    let question =
+        |(kafka, id): &(&str, Option<&str>)| Question { kafka: (*kafka).to_owned(), cluster: id.map(str::to_owned) };
+    Known {
+        last: doc(last).upgrade,
+        answers: releases.iter().map(|it| (question(it), answers.to_vec())).collect(),
+        ..cluster(ACTS)
+    }
+}
+
+#[test]
+fn a_repeated_way_back_never_returns_to_the_release_that_it_has_left() {
+    let (upgrade, script) = (waiting_for_resume(), Request { is_unattended: true, ..Request::default() });
+    let after = |last: &Upgrade, runs| following(last, runs, &[("3.9.1", None), ("4.4.0", None)]);
+    let back = started(&script, &after(&upgrade, &upgrade.to)).expect("a plan");
+    let again = started(&script, &after(&back.in_state(RollState::Done), &upgrade.from)).expect("a plan");
+    assert_eq!((again.to.kafka.as_str(), again.stages.len()), ("3.9.1", 0));
+    assert!(script.replaces(&after(&back, &upgrade.to), None).is_err(), "it is in progress");
+    assert!(back.way_back(None).ends_with("kafka-node upgrade --to 4.4.0"));
+
+    let aborted = after(&back.abort("ada"), &upgrade.to);
+    assert!(started(&script, &aborted).is_err_and(|it| it.contains("--retry")));
+    let continued = started(&Request::default(), &aborted).expect("a plan");
+    assert_eq!((&continued.to, continued.undoes.as_deref()), (&upgrade.from, Some("4.4.0")));
+}
+
+#[test]
+fn a_script_does_not_repeat_a_migration_that_was_undone_at_its_first_wait() {
+    let release = |kafka: &str| Release { kafka: kafka.to_owned(), protocol: Some("2.5".to_owned()), migration: None };
+    let after = |last: &Upgrade, runs| Known {
+        has_zookeeper: true,
+        uses_controllers: false,
+        way: Some(Way { bridge: "3.9.1".to_owned(), cluster: "id".to_owned() }),
+        ..following(last, &release(runs), &[("2.6.0", None), ("3.9.1", None), ("4.4.0", Some("id"))])
+    };
+    let script = Request { is_unattended: true, ..usual() };
+    let migration = started(&script, &Known { last: None, ..after(&waiting_for_resume(), "2.6.0") }).expect("a plan");
+    let back = started(&Request::default(), &after(&migration, "3.9.1")).expect("a plan");
+    let undone = after(&back.in_state(RollState::Done), "2.6.0");
+    assert!(started(&script, &undone).is_err_and(|it| it.contains("--retry")));
+    assert!(started(&usual(), &undone).is_ok());
 }
 
 /// The upgrade after all nodes have restarted with the new release.
