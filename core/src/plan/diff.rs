@@ -13,7 +13,7 @@ use super::java_flags::{EXITS_ON_FULL_HEAP, LATE_JIT, SURVIVES_FULL_HEAP};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
 use super::tuning::ASYNC_LOG;
-use super::{OFFLINE, ServiceSpec, failover, log_times, shutdown};
+use super::{OFFLINE, ServiceSpec, log_times, shutdown};
 
 /// The name of a difference in the command line.
 pub const OPTION: &str = "command line";
@@ -48,15 +48,10 @@ pub struct Difference {
 impl Difference {
     /// Whether the JVM works as well without it, so that it can wait for the next start.
     pub fn can_wait(&self) -> bool {
-        match (&self.from, &self.to) {
-            // It must know a majority of the controllers: then one of those runs whenever there is a quorum.
-            (Some(from), Some(to)) => {
-                let known = to.split(',').filter(|address| from.split(',').any(|it| it == *address)).count();
-                self.what == BOOTSTRAP && known * 2 > to.split(',').count()
-            }
-            (Some(value), None) | (None, Some(value)) => failover::is_short_timeout(&self.what, value),
-            (None, None) => false,
-        }
+        let (Some(from), Some(to)) = (&self.from, &self.to) else { return false };
+        // It must know a majority of the controllers: then one of those runs whenever there is a quorum.
+        let known = to.split(',').filter(|address| from.split(',').any(|it| it == *address)).count();
+        self.what == BOOTSTRAP && known * 2 > to.split(',').count()
     }
 }
 

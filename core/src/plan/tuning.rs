@@ -4,10 +4,10 @@
 use crate::config::Config;
 use crate::model::Role;
 
-use super::Reasoned;
 use super::diff::{Difference, OPTION};
 use super::java_flags::{JvmInputs, reasoned};
 use super::properties::Properties;
+use super::{Reasoned, failover};
 
 /// Each with its value and its reason.
 const PROPERTIES: [(&str, &str, &str); 3] = [
@@ -47,7 +47,10 @@ pub(super) fn async_log(inputs: &JvmInputs) -> Option<Reasoned> {
 
 /// Whether a JVM only lacks one of these defaults. The same value in the operator's files is an edit.
 pub fn is_lacking(config: &Config, Difference { role, what, from, to, .. }: &Difference) -> bool {
-    let Some(value) = to else { return false };
+    let Some(value) = to else {
+        // A short timeout that no longer applies. A broker that lacks one needs a restart: its failover would be slow.
+        return from.as_ref().is_some_and(|value| failover::is_short_timeout(what, value));
+    };
     if what == OPTION {
         let is_given = config.jvm(*role).1.iter().any(|option| option.text == *value);
         return from.is_none() && !is_given && value == ASYNC_LOG;

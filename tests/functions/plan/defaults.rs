@@ -1,7 +1,8 @@
 //! Defaults that must suit large nodes as well as small ones.
 
 use kafka_node::model::Role;
-use kafka_node::plan::diff::{Started, differences};
+use kafka_node::plan::diff::{Difference, Started, differences};
+use kafka_node::plan::dynamic::UpdateMode;
 use kafka_node::plan::tuning::is_lacking;
 use kafka_node::plan::{HostFacts, make};
 
@@ -75,6 +76,24 @@ fn the_short_timeouts_need_a_controller_that_can_take_over_soon() {
     let only_broker =
         |text: String, id| text.replacen(&format!("\nid = {id}\n"), &format!("\nid = {id}\nroles = ['kafka']\n"), 1);
     assert_eq!(short(&[2, 3].into_iter().fold(KRAFT.to_owned(), only_broker)), [false, false, true]);
+}
+
+#[test]
+fn a_broker_restarts_to_get_the_short_socket_timeout_but_not_to_lose_it() {
+    let config = read("kafkanode1", KRAFT);
+    let treatment = |from: Option<&str>, to: Option<&str>| {
+        let (what, from, to) =
+            ("controller.socket.timeout.ms".to_owned(), from.map(str::to_owned), to.map(str::to_owned));
+        let difference = Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart };
+        match (difference.can_wait(), is_lacking(&config, &difference)) {
+            (true, _) => "hidden",
+            (false, true) => "next restart",
+            (false, false) => "restart",
+        }
+    };
+    assert_eq!(treatment(None, Some("2000")), "restart");
+    assert_eq!(treatment(Some("2000"), None), "next restart");
+    assert_eq!(treatment(Some("9000"), None), "restart");
 }
 
 #[test]
