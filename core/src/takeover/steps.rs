@@ -17,7 +17,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::service::{Jvm, OldService, ServiceManager};
-use super::ties::{self, NEEDS_DROP_IN, Ties};
+use super::ties::{self, Ties};
 
 /// The unit that runs kafka-node.
 pub const UNIT: &str = "kafka-node.service";
@@ -108,7 +108,7 @@ fn all_ties(old: &[OldService]) -> impl Iterator<Item = &Ties> {
 /// The path and the text of each drop-in of the takeover.
 fn drop_ins(old: &[OldService]) -> impl Iterator<Item = (PathBuf, String)> {
     let units: BTreeSet<&str> = old.iter().filter_map(OldService::unit).collect();
-    units.into_iter().map(ties::block).chain(ties::needs(all_ties(old)).map(|text| (NEEDS_DROP_IN.into(), text)))
+    units.into_iter().map(ties::block).chain(ties::needs(all_ties(old)))
 }
 
 fn with_reload(changes: impl Iterator<Item = Step>) -> Vec<Step> {

@@ -25,7 +25,9 @@ const USUAL: &str = "sysinit.target basic.target local-fs.target remote-fs.targe
 const BOOT: [&str; 3] = ["multi-user.target", "graphical.target", "default.target"];
 
 /// The drop-in of `kafka-node.service` with what the old units needed.
-pub const NEEDS_DROP_IN: &str = "/etc/systemd/system/kafka-node.service.d/takeover.conf";
+const NEEDS_DROP_IN: &str = "/etc/systemd/system/kafka-node.service.d/takeover.conf";
+/// The same order for the unit that stops the JVMs if no supervisor runs.
+const SWEEP_DROP_IN: &str = "/etc/systemd/system/kafka-node-sweep.service.d/takeover.conf";
 const HEAD: &str = "# Written by kafka-node takeover; takeover --back removes it.";
 
 /// Returns the output of `systemctl show` for a unit, with [`PROPERTIES`].
@@ -193,17 +195,21 @@ pub fn block(unit: &str) -> (PathBuf, String) {
     (format!("/etc/systemd/system/{unit}.d/kafka-node.conf").into(), text)
 }
 
-/// The text of [`NEEDS_DROP_IN`], unless the old units needed nothing. With `Requires=`, a failure of such a unit would
+/// The path and the text of each drop-in with what the old units needed. With `Requires=`, a failure of such a unit would
 /// stop Kafka without the safety check.
-pub fn needs<'a>(all: impl Iterator<Item = &'a Ties>) -> Option<String> {
+pub fn needs<'a>(all: impl Iterator<Item = &'a Ties>) -> Vec<(PathBuf, String)> {
     let (mut wants, mut after) = (BTreeSet::new(), BTreeSet::new());
     for ties in all {
         wants.extend(ties.wants.iter().cloned());
         after.extend(ties.after.iter().cloned());
     }
-    let lines = [("Wants", wants), ("After", after)].into_iter().filter(|(_, units)| !units.is_empty());
-    let lines: String = lines.map(|(key, units)| format!("{key}={}\n", list(&units, " "))).collect();
-    (!lines.is_empty()).then(|| format!("{HEAD}\n[Unit]\n{lines}"))
+    let line = |key: &str, units: &BTreeSet<String>| {
+        if units.is_empty() { String::new() } else { format!("{key}={}\n", list(units, " ")) }
+    };
+    let (wants, after) = (line("Wants", &wants), line("After", &after));
+    let drop_ins = [(NEEDS_DROP_IN, wants + &after), (SWEEP_DROP_IN, after)].into_iter();
+    let drop_ins = drop_ins.filter(|(_, lines)| !lines.is_empty());
+    drop_ins.map(|(path, lines)| (path.into(), format!("{HEAD}\n[Unit]\n{lines}"))).collect()
 }
 
 #[cfg(test)]
@@ -234,11 +240,12 @@ mod tests {
             ("disk.service", ""),
             (r"data\x2d1.mount", ""),
         ]);
-        let text = needs([&ties].into_iter()).expect("a drop-in");
+        let [(_, of_service), (_, of_sweep)] = needs([&ties].into_iter()).try_into().expect("two drop-ins");
         let lines = [r"Wants=chroot.service data\x2d1.mount disk.service", r"After=data\x2d1.mount disk.service"];
-        assert_eq!(Vec::from_iter(text.lines().skip(2)), lines);
+        assert_eq!(Vec::from_iter(of_service.lines().skip(2)), lines);
+        assert_eq!(Vec::from_iter(of_sweep.lines().skip(2)), lines[1..]);
         assert_eq!(list(&ties.unordered, " "), "chroot.service cloud-final.service");
-        assert_eq!(needs([&ask(&[("kafka.service", "After=network.target basic.target")])].into_iter()), None);
+        assert_eq!(needs([&ask(&[("kafka.service", "After=network.target basic.target")])].into_iter()), []);
     }
 
     #[test]
