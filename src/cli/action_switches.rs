@@ -151,15 +151,17 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
 
 /// Fails if something else still makes one of these actions report. The switch of the cluster takes seconds to arrive.
 fn others(config: &Config, names: &[String], is_cluster: bool) -> Exit {
+    // `act all` only lifts what `report all` has switched.
+    let counts = |by_default: bool| names.len() == 1 || !by_default;
     let mut reasons = Vec::new();
     if is_cluster {
-        let of_file = names.iter().filter_map(|name| config.why_only_reports(Automatic::named(name)?));
-        reasons.extend(of_file);
+        let actions = names.iter().filter_map(|name| Automatic::named(name));
+        let actions = actions.filter(|it| counts(config.reports_by_default(*it)));
+        reasons.extend(actions.filter_map(|it| config.why_only_reports(it)));
     } else if let Ok(answer) = own_answer(config) {
-        reasons.extend(answer.actions.into_iter().filter(|it| names.contains(&it.name)).filter_map(|it| it.because));
+        let reports = answer.actions.into_iter().filter(|it| names.contains(&it.name) && counts(it.by_default));
+        reasons.extend(reports.filter_map(|it| it.because));
     }
-    // `act all` only lifts what `report all` has switched.
-    reasons.retain(|it| names.len() == 1 || it != crate::config::TAKE_OUT_UNNAMED);
     reasons.sort();
     reasons.dedup();
     if reasons.is_empty() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, TAKE_OUT_UNNAMED};
+use crate::config::Config;
 use crate::model::{ActionMode, Automatic, Budget, Intervention, Switch, Switches};
 
 use super::history::Entry;
@@ -16,6 +16,9 @@ pub struct ActionReport {
     pub mode: ActionMode,
     /// Why it only reports.
     pub because: Option<String>,
+    /// It only reports by default, and not by an operator's choice. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_default: bool,
     /// How often `[watchdog] budget` still allows it; null if it has another limit.
     pub budget_left: Option<u32>,
     pub last_acted: Option<String>,
@@ -55,10 +58,13 @@ pub fn reports(
     };
     let report = |action: Automatic| {
         let name = action.describe().name.to_owned();
-        let because = switches.why_only_reports(action).or_else(|| config.why_only_reports(action));
+        let switched = switches.why_only_reports(action);
+        let by_default = switched.is_none() && config.reports_by_default(action);
+        let because = switched.or_else(|| config.why_only_reports(action));
         ActionReport {
             mode: if because.is_some() { ActionMode::Reports } else { ActionMode::Acts },
             because,
+            by_default,
             budget_left: action.spends().into_iter().map(left).min(),
             last_acted: last.0.get(&(name.clone(), false)).cloned(),
             last_reported: last.0.get(&(name.clone(), true)).cloned(),
@@ -95,8 +101,7 @@ impl ActionReport {
 
 /// One line for `status`; `None` if no action reports by an operator's choice.
 pub fn summary(actions: &[ActionReport]) -> Option<String> {
-    let is_chosen =
-        |it: &&ActionReport| it.mode == ActionMode::Reports && it.because.as_deref() != Some(TAKE_OUT_UNNAMED);
+    let is_chosen = |it: &&ActionReport| it.mode == ActionMode::Reports && !it.by_default;
     let names = Vec::from_iter(actions.iter().filter(is_chosen).map(|it| it.name.as_str()));
     match names.len() {
         0 => None,
@@ -150,5 +155,14 @@ mod tests {
         assert_eq!(actions.map(|it| of(it).budget_left), [Some(1), Some(2), None]);
         assert_eq!(actions.map(|it| of(it).mode_word()), ["acts", "reports", "always"]);
         assert_eq!(summary(&all).unwrap(), "only reporting: take-out; see kafka-node actions");
+    }
+
+    #[test]
+    fn the_summary_leaves_out_what_reports_by_default_in_any_words() {
+        let config =
+            crate::config::read(&[("f".to_owned(), "[[node]]\nname = 'a'\nid = 1\n")], Some("a"), &[]).unwrap();
+        let mut all = reports(&config, &Switches::default(), &[], &LastDeeds::default());
+        assert!(all[Automatic::TakeOut as usize].because.replace("other words".to_owned()).is_some());
+        assert_eq!(summary(&all), None);
     }
 }

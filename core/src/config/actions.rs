@@ -9,8 +9,6 @@ use crate::model::{ActionMode, Automatic};
 use super::valid::{Config, Gate, ReserveSize, WriteBack};
 
 const DEFAULT: &str = "default";
-/// Why `take-out` only reports by default: a second fault during a take-out costs more than plain Kafka's slow writes.
-pub const TAKE_OUT_UNNAMED: &str = "[actions] lacks take-out = \"act\"";
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct ActionsConfig(BTreeMap<Key, Value>);
@@ -59,13 +57,21 @@ impl Config {
         if let Some((_, _, line)) = older_keys.into_iter().find(|(of, is_off, _)| *of == action && *is_off) {
             return Some(line.to_owned());
         }
+        if self.reports_by_default(action) {
+            return Some(format!("[actions] lacks {} = \"act\"", action.describe().name));
+        }
         let (name, Value(mode)) = match self.actions.0.get(&Key::Action(action)) {
             Some(own) => (action.describe().name, own),
-            None if action == Automatic::TakeOut => return Some(TAKE_OUT_UNNAMED.to_owned()),
             None if action.follows_default() => (DEFAULT, self.actions.0.get(&Key::Default)?),
             None => return None,
         };
         (*mode == ActionMode::Reports).then(|| format!("[actions] {name} = \"report\""))
+    }
+
+    /// Whether `action` only reports because `[actions]` does not name it. A second fault during a take-out costs more than
+    /// plain Kafka's slow writes.
+    pub fn reports_by_default(&self, action: Automatic) -> bool {
+        action == Automatic::TakeOut && !self.actions.0.contains_key(&Key::Action(action))
     }
 }
 

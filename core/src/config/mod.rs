@@ -45,7 +45,6 @@ mod trial;
 mod valid;
 mod zookeeper_ports;
 
-pub use actions::TAKE_OUT_UNNAMED;
 pub use cluster_id::{lacks_id, with_cluster_id};
 pub use combined::{METADATA_DIR, has_both_roles};
 pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
