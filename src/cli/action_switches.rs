@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Subcommand;
 
+use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::clock::rfc3339;
@@ -133,6 +134,9 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
             Ok(online) => online,
             Err(error) => return fail(Exit::Unavailable, &format!("nothing was changed: {error}{help}")),
         };
+        if let Some(refusal) = too_old(config, &online) {
+            return fail(Exit::No, &format!("nothing was changed: {refusal}"));
+        }
         for node in config.nodes.iter().filter(|node| online.iter().all(|it| it.node != node.name)) {
             print(&format!(
                 "note: kafka-node on {} is down or unreachable; it follows when it can read the switch",
@@ -147,6 +151,12 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
     // The other nodes read it within seconds, and so does this one if it misses the request.
     let _ = ask::read_documents(&config.paths.runtime_dir);
     Exit::Yes
+}
+
+/// Names a node that would ignore the switch of the cluster, and keep acting.
+fn too_old(config: &Config, online: &[OnlineNode]) -> Option<String> {
+    let mut members = online.iter().filter(|it| config.nodes.iter().any(|node| node.name == it.node));
+    members.find_map(|it| Some(format!("{}: {}", it.node, it.seen.too_old()?)))
 }
 
 /// Fails if something else still makes one of these actions report. The switch of the cluster takes seconds to arrive.
@@ -168,5 +178,26 @@ fn others(config: &Config, names: &[String], is_cluster: bool) -> Exit {
         Exit::Yes
     } else {
         fail(Exit::No, &format!("still only reporting: {}", reasons.join("; ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cluster::documents::presence;
+    use crate::model::NodeName;
+
+    use super::*;
+
+    #[test]
+    fn a_switch_of_the_cluster_names_a_member_that_is_too_old_for_it() {
+        let config =
+            crate::config::read(&[("f".to_owned(), "[[node]]\nname = 'a'\nid = 1\n")], Some("a"), &[]).unwrap();
+        let beside = |node: &str, version: &str| {
+            let line =
+                format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"{version}","config":""}}"#);
+            too_old(&config, &[presence::parse(NodeName::new(node), line.as_bytes(), Duration::ZERO).unwrap()])
+        };
+        assert!(beside("a", "0.6.0").is_some_and(|it| it.starts_with("a: its kafka-node 0.6.0 is too old")));
+        assert_eq!([beside("a", env!("CARGO_PKG_VERSION")), beside("removed", "0.6.0")], [None, None]);
     }
 }
