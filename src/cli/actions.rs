@@ -95,14 +95,7 @@ fn show(answers: &[NodeAnswer], args: &ActionsArgs) -> Exit {
     } else {
         print(&list(&rows, args.cluster));
     }
-    let is_earlier = |it: &&NodeAnswer| it.answer.as_ref().is_ok_and(|answer| answer.actions.is_empty());
-    let exit = conclude(answers, since.as_deref());
-    match answers.iter().find(is_earlier) {
-        Some(it) => {
-            fail(Exit::Unavailable, &format!("{} runs an earlier kafka-node: systemctl reload kafka-node", it.node))
-        }
-        None => exit,
-    }
+    conclude(answers, since.as_deref())
 }
 
 fn rows_of(answers: &[NodeAnswer]) -> Vec<ActionRow<'_>> {
