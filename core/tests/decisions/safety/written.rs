@@ -142,6 +142,7 @@ impl Written {
                 view.topics.push(topic_of(topic, min, many.collect())?);
             }
             ["power-down", words @ ..] => view.cluster_stop = Some(words.join(" ")),
+            ["started-again"] => view.is_cluster_stop_over = true,
             ["unread", words @ ..] => view.unread.push(words.join(" ")),
             _ => return None,
         }
