@@ -1,5 +1,5 @@
-//! The step that orders the units after the mounts of the data directories. In a shutdown, systemd would otherwise unmount a
-//! disk with `nofail` while the broker still uses it.
+//! The step that orders the units after the mounts of the data directories. In a shutdown, systemd would otherwise
+//! unmount a disk with `nofail` while the broker still uses it.
 //!
 //! Effects: reads the mounts and the drop-ins.
 
@@ -15,7 +15,8 @@ use crate::machine::mounts;
 use super::step::Action;
 use super::{Machine, SetupStep, State};
 
-/// Either unit may stop the JVMs. systemd 219 has no drop-in for several units, and no target that outlives a `nofail` mount.
+/// Either unit may stop the JVMs. systemd 219 has no drop-in for several units, and `local-fs.target` does not
+/// cover a mount with `nofail`.
 const DROP_INS: [&str; 2] = [
     "/etc/systemd/system/kafka-node.service.d/mounts.conf",
     "/etc/systemd/system/kafka-node-sweep.service.d/mounts.conf",

@@ -68,8 +68,8 @@ impl Config {
         (*mode == ActionMode::Reports).then(|| format!("[actions] {name} = \"report\""))
     }
 
-    /// Whether `action` only reports because `[actions]` does not name it. A second fault during a take-out costs more than
-    /// plain Kafka's slow writes.
+    /// Whether `action` only reports because `[actions]` does not name it. A second fault during a take-out costs more
+    /// than plain Kafka's slow writes.
     pub fn reports_by_default(&self, action: Automatic) -> bool {
         action == Automatic::TakeOut && !self.actions.0.contains_key(&Key::Action(action))
     }

@@ -481,7 +481,7 @@ impl Upgrade {
         begun.or(before).or((self.state == RollState::Done).then_some(&self.to)).cloned()
     }
 
-    /// Where `upgrade --back` leads after this upgrade. A repeated one never returns to the release that the first has left.
+    /// Where `upgrade --back` leads after this upgrade. A second one only completes the first.
     pub fn earlier_release(&self) -> &Release {
         if self.undoes.is_some() { &self.to } else { &self.from }
     }
