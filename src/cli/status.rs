@@ -96,7 +96,7 @@ fn obstacles(report: &StatusReport) -> Vec<Obstacle> {
         return Vec::new();
     }
     let reasons = report.waiting_for.iter().map(|WaitingReport { service, code, text, .. }| {
-        Obstacle::new(&format!("{service} {code}"), &coded(code, text))
+        Obstacle::new(&format!("{service} {code}"), &coded(code.as_str(), text))
     });
     let mut obstacles: Vec<Obstacle> = reasons.collect();
     if report.node.ready || obstacles.is_empty() {
@@ -169,7 +169,7 @@ fn as_text(report: &StatusReport, now: SystemTime, colours: Colours) -> String {
         let _ = write!(text, "\nwaiting for\n{}", table(&reasons(report, colours), "  "));
     }
     let assessment = report.assessment.clone().unwrap_or_else(|| report.assess_alone());
-    let is_a_wait = |it: &Warning| report.waiting_for.iter().any(|wait| wait.code == it.code.as_str());
+    let is_a_wait = |it: &Warning| report.waits_for(it.code.clone());
     let is_missing = |it: &&Warning| !is_a_wait(it) && it.code != Code::NodeUnwell && it.level >= Level::Warning;
     let warnings = Vec::from_iter(assessment.warnings.iter().filter(is_missing));
     if !warnings.is_empty() {
@@ -249,7 +249,9 @@ fn reasons(report: &StatusReport, colours: Colours) -> Vec<Row> {
     report
         .waiting_for
         .iter()
-        .map(|waiting| vec![format!("{}:", waiting.service), coded(&colours.code(&waiting.code), &waiting.text)])
+        .map(|waiting| {
+            vec![format!("{}:", waiting.service), coded(&colours.code(waiting.code.as_str()), &waiting.text)]
+        })
         .collect()
 }
 

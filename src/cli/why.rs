@@ -167,13 +167,14 @@ pub(super) fn rows(warnings: &[&Warning], own: &str, colours: Colours) -> Vec<Ro
 }
 
 pub(super) fn warning_of(finding: &Finding) -> Warning {
+    let code = Code::from(finding.code);
     let level = match finding.weight {
-        Weight::Note if finding.code == "not-known" => Level::Unknown,
+        Weight::Note if code == Code::NotKnown => Level::Unknown,
         Weight::Refuse | Weight::Wait => Level::Critical,
         Weight::Warn => Level::Warning,
         Weight::Advise | Weight::Note => Level::Note,
     };
-    Warning::new(level, finding.code.into(), &finding.text, &finding.remedy)
+    Warning::new(level, code, &finding.text, &finding.remedy)
 }
 
 /// Blocks for a little more than `limit`.
@@ -195,7 +196,7 @@ fn read_others(config: Config, limit: Duration) -> Result<Others, String> {
 
 /// Only a node that has a part in a working cluster asks: otherwise that would only delay the answer.
 fn standstills(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
-    let is_behind = report.waiting_for.iter().any(|waiting| waiting.code == "behind-in-sync");
+    let is_behind = report.waits_for(Code::BehindInSync);
     match &node.config {
         Some(config) if report.node.ready || is_behind => standstill::find_blocking(&as_running(config), Scope::All),
         Some(_) | None => Vec::new(),
@@ -203,9 +204,8 @@ fn standstills(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
 }
 
 fn recover_hint(node: &NodePaths, report: &StatusReport) -> Option<String> {
-    report.waiting_for.iter().find(|waiting| waiting.code == "quorum")?;
     // With a slow disk, only this node's member may have left the quorum.
-    if report.shortages.iter().any(|it| it.code == Code::DiskSlow) {
+    if !report.waits_for(Code::Quorum) || report.shortages.iter().any(|it| it.code == Code::DiskSlow) {
         return None;
     }
     super::recover::hint(as_running(node.config.as_ref()?))
@@ -217,17 +217,14 @@ fn read_limit(report: &StatusReport) -> Option<Duration> {
         true => Some(READ_LIMIT),
         // A slow member may be the only one that has left the quorum.
         false if report.slowdown().is_some() => Some(NOT_READY_LIMIT),
-        false if report.waiting_for.iter().any(|waiting| waiting.code == "quorum") => None,
+        false if report.waits_for(Code::Quorum) => None,
         false => Some(NOT_READY_LIMIT),
     }
 }
 
 /// What a node publishes about itself, which includes the absence of its broker.
 fn published_shortages(online: &OnlineNode) -> Vec<Shortage> {
-    let absence = online.facts.taken_out.as_ref().map(|path| {
-        let text = format!("the broker was stopped, because the slow disk of {path} made the others wait");
-        Shortage::new(Code::TakenOut, text + &online.as_of(), "run kafka-node why on that node")
-    });
+    let absence = online.facts.absence().map(|it| Shortage { text: it.text + &online.as_of(), ..it });
     online.dated_shortages().into_iter().chain(absence).collect()
 }
 

@@ -110,10 +110,9 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
 /// read another secret. That does not forbid an edit, whose reload makes a new plan.
 fn restart_findings(report: &StatusReport, config: &Config) -> Vec<Finding> {
     let weight = if report.node.config == config.fingerprint { Weight::Refuse } else { Weight::Warn };
-    let gone = Guard::ProgramsGone.code();
-    let held = report.waiting_for.iter().filter(|it| it.code == gone);
+    let held = report.waiting_for.iter().filter(|it| it.code == Code::ProgramsGone);
     let warned = report.shortages.iter().filter(|it| it.code == Code::RestartFails);
-    let held = held.map(|it| Finding::new(weight, gone, &it.text, ""));
+    let held = held.map(|it| Finding::new(weight, Guard::ProgramsGone.code(), &it.text, ""));
     held.chain(warned.map(|it| Finding::new(weight, Code::RestartFails.as_str(), &it.text, &it.remedy))).collect()
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::config::Config;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::model::{NodeName, Role};
+use crate::model::{Code, NodeName, Role};
 use crate::recover::leaders::Cluster;
 use crate::report::ask::{self, ControlError, RefusalKind};
 use crate::start_guard::peers;
@@ -113,7 +113,7 @@ pub(crate) async fn brokers(config: &Config, mut show: impl FnMut(&str)) -> Resu
     let (usual, mut patience, mut shown) = (Deadline::after(USUAL_START), Deadline::after(HELD_LIMIT), BTreeSet::new());
     let has_started = async || {
         let Ok(report) = ask::status(&config.paths.runtime_dir) else { return Ok(()) };
-        let Some(broker) = report.services.kafka else { return Ok(()) };
+        let Some(broker) = &report.services.kafka else { return Ok(()) };
         if broker.pid.is_some() && broker.last_exit.is_none() {
             patience = Deadline::after(HELD_LIMIT);
         }
@@ -121,7 +121,7 @@ pub(crate) async fn brokers(config: &Config, mut show: impl FnMut(&str)) -> Resu
         {
             show(&format!("  {}: {}", waiting.code, waiting.text));
         }
-        let needs_election = report.waiting_for.iter().any(|waiting| waiting.code == "replicas-lost");
+        let needs_election = report.waits_for(Code::ReplicasLost);
         match broker.state == "ready" || needs_election || patience.is_over() {
             true => Ok(()),
             false => Err("the broker of this node does not serve yet; see kafka-node why".to_owned()),

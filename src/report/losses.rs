@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::clock::from_rfc3339;
-use crate::model::{LossKind, PartitionId, Role};
+use crate::model::{Code, LossKind, PartitionId, Role};
 
 use super::history::{Entry, LOSS};
 
@@ -25,8 +25,7 @@ const NAMED_IN_JOURNAL: usize = 1000;
 /// The recent losses of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
-    /// A stable code.
-    pub code: String,
+    pub code: Code,
     /// One sentence, with the partitions.
     pub text: String,
     pub remedy: String,
@@ -112,7 +111,7 @@ impl RecentLosses {
             missing_since = missing_since.min(earlier.missing_since);
         }
         partitions.truncate(NAMED);
-        let code = kind.code().to_owned();
+        let code = kind.code().into();
         let text = sentence(kind, &missing_since, &partitions, partition_count);
         let (remedy, last) = (format!("{}; {SHOWN_TEXT}", kind.remedy()), at.to_owned());
         self.0.insert(kind, LossReport { code, text, remedy, since, last, partitions, partition_count, missing_since });

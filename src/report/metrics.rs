@@ -16,7 +16,7 @@ use prometheus_client::registry::Registry;
 use crate::assessment::Level;
 use crate::logs::REPEATED;
 use crate::machine::clock::from_rfc3339;
-use crate::model::{ActionMode, DiskUse, MoveProgress, Reserve, ResourceUse, WatchdogOff};
+use crate::model::{ActionMode, Code, DiskUse, MoveProgress, Reserve, ResourceUse, WatchdogOff};
 
 use super::actions::ActionReport;
 use super::figures::{BOUNDS, CertificateFigures, JvmFigures, ProcessFigures, Tally};
@@ -98,7 +98,7 @@ pub static METRICS: [Metric; 72] = [
         "1 if the service uses its former settings, because the new ones failed",
         |report| {
             let uses =
-                |name: &str| report.waiting_for.iter().any(|it| it.service == name && it.code == "former-settings");
+                |name: &str| report.waiting_for.iter().any(|it| it.service == name && it.code == Code::FormerSettings);
             services(report).map(|(name, ..)| (service_label(name), f64::from(uses(name)))).collect()
         },
     ),
@@ -128,7 +128,7 @@ pub static METRICS: [Metric; 72] = [
     }),
     gauge("kafka_node_waiting_seconds", "How long a service has been waiting, by reason", |report| {
         let since = |waiting: &super::status::WaitingReport| {
-            let wait = labels(&[("service", &waiting.service), ("reason", &waiting.code)]);
+            let wait = labels(&[("service", &waiting.service), ("reason", waiting.code.as_str())]);
             Some((wait, (report_time(report)? - seconds(&waiting.since)?).max(0.0)))
         };
         // A service can wait for the same reason twice, but a series must appear only once.
@@ -228,11 +228,13 @@ pub static METRICS: [Metric; 72] = [
     gauge(
         "kafka_node_loss_partitions",
         "Partitions that lost records on this broker, by code; for 24 hours",
-        |report| report.losses.iter().map(|it| (labels(&[("loss", &it.code)]), it.partition_count as f64)).collect(),
+        |report| {
+            report.losses.iter().map(|it| (labels(&[("loss", it.code.as_str())]), it.partition_count as f64)).collect()
+        },
     ),
     gauge("kafka_node_loss", "1 for each partition that lost records; at most 20 for each code", |report| {
-        let named = report.losses.iter().flat_map(|it| it.partitions.iter().map(|name| (&it.code, name)));
-        let sample = |(code, name): (&String, &String)| {
+        let named = report.losses.iter().flat_map(|it| it.partitions.iter().map(|name| (it.code.as_str(), name)));
+        let sample = |(code, name): (&str, &String)| {
             let (topic, index) = name.rsplit_once('-')?;
             Some((labels(&[("loss", code), ("topic", topic), ("partition", index)]), 1.0))
         };
@@ -361,14 +363,14 @@ pub static METRICS: [Metric; 72] = [
         troubles.map(|it| (labels(&[("service", &it.service), ("trouble", &it.code)]), it.records as f64)).collect()
     }),
     gauge("kafka_node_trouble", "1 while the log of a running JVM shows a problem, by service and code", |report| {
-        let present = std::collections::BTreeSet::from_iter(report.troubles.iter().map(|it| (&it.service, &it.code)));
+        let present = BTreeSet::from_iter(report.troubles.iter().map(|it| (&it.service, it.code.as_str())));
         present.into_iter().map(|(service, code)| (labels(&[("service", service), ("trouble", code)]), 1.0)).collect()
     }),
     gauge(
         "kafka_node_repeated_error_records",
         "Log records of an unknown error that keeps repeating, by its first line",
         |report| {
-            let repeated = report.troubles.iter().filter(|it| it.code == REPEATED.code);
+            let repeated = report.troubles.iter().filter(|it| it.code.as_str() == REPEATED.code);
             let line = |text: &str| text.trim_start_matches(REPEATED.cause).trim_start_matches(": ").to_owned();
             repeated
                 .map(|it| (labels(&[("service", &it.service), ("line", &line(&it.text))]), it.records as f64))

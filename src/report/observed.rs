@@ -47,19 +47,17 @@ impl StatusReport {
 
     pub(crate) fn statement(&self) -> Statement {
         let is_healthy = self.is_healthy();
-        let waits = self
-            .waiting_for
-            .iter()
-            .map(|it| Warning::of_wait(&it.service, it.code.as_str().into(), &it.text, is_healthy));
+        let waits =
+            self.waiting_for.iter().map(|it| Warning::of_wait(&it.service, it.code.clone(), &it.text, is_healthy));
         let troubles = self.troubles.iter().map(|it| {
             let text = format!("{} (in {} log records, last {} ago)", it.text, it.records, self.ago(&it.last));
-            Warning::new(Level::Warning, it.code.as_str().into(), text, &it.remedy).of_service(&it.service)
+            Warning::new(Level::Warning, it.code.clone(), text, &it.remedy).of_service(&it.service)
         });
         let certificates = self.figures.certificates.iter().filter_map(|it| it.warning.as_ref());
         let certificates = certificates.map(Warning::of_shortage);
         let losses = self.losses.iter().map(|it| {
             let text = format!("{} (last {} ago)", it.text, self.ago(&it.last));
-            Warning::new(Level::Warning, it.code.as_str().into(), text, &it.remedy).of_service(Role::Kafka.as_str())
+            Warning::new(Level::Warning, it.code.clone(), text, &it.remedy).of_service(Role::Kafka.as_str())
         });
         Statement {
             is_healthy,

@@ -173,7 +173,7 @@ pub struct WaitingReport {
     /// The service that waits.
     pub service: String,
     /// A stable code.
-    pub code: String,
+    pub code: Code,
     /// One sentence.
     pub text: String,
     /// When the service began to wait.
@@ -186,7 +186,7 @@ pub struct WaitingReport {
 pub struct TroubleReport {
     pub service: String,
     /// A stable code. If a JVM exits because of the trouble, `last_exit.cause` is the same code.
-    pub code: String,
+    pub code: Code,
     /// One sentence.
     pub text: String,
     /// What to do about it.
@@ -215,6 +215,10 @@ pub struct EventReport {
 }
 
 impl StatusReport {
+    pub(crate) fn waits_for(&self, code: Code) -> bool {
+        self.waiting_for.iter().any(|it| it.code == code)
+    }
+
     pub(crate) fn slowdown(&self) -> Option<&Shortage> {
         self.shortages.iter().find(|it| it.is_slowdown())
     }
@@ -223,10 +227,10 @@ impl StatusReport {
     pub(crate) fn with_slowdown_as_cause(mut self) -> StatusReport {
         let Some(code) = self.slowdown().map(|it| it.code.clone()) else { return self };
         for waiting in &mut self.waiting_for {
-            let symptom = match waiting.code.as_str() {
-                "controller-silent" | "zookeeper-silent" => &waiting.text,
-                "quorum" if code == Code::DiskSlow => &waiting.text,
-                "in-sync-unread" => "it is unknown whether the broker is in sync",
+            let symptom = match waiting.code {
+                Code::ControllerSilent | Code::ZooKeeperSilent => &waiting.text,
+                Code::Quorum if code == Code::DiskSlow => &waiting.text,
+                Code::InSyncUnread => "it is unknown whether the broker is in sync",
                 _ => continue,
             };
             let text = format!("{symptom}, probably because this node is slow ({code})");
@@ -239,7 +243,7 @@ impl StatusReport {
     /// Unlike `ready`, this does not depend on `[readiness] level`.
     pub(crate) fn is_healthy(&self) -> bool {
         let is_in_sync = |kafka: &KafkaReport| kafka.readiness == BrokerReadiness::InSync.as_str();
-        let has_fault = self.waiting_for.iter().any(|it| Code::from(it.code.as_str()).is_fault());
+        let has_fault = self.waiting_for.iter().any(|it| it.code.is_fault());
         self.node.ready && self.services.kafka.as_ref().is_none_or(is_in_sync) && !has_fault
     }
 
@@ -263,7 +267,7 @@ impl StatusReport {
         };
         let waiting_for = view.waiting_for.iter().map(|waiting| WaitingReport {
             service: waiting.role.to_string(),
-            code: waiting.reason.code().to_owned(),
+            code: waiting.reason.code().into(),
             text: waiting.reason.to_string(),
             since: waits.get(&(waiting.role, waiting.reason.code())).map(|since| time_of(*since)).unwrap_or_default(),
         });
@@ -291,7 +295,7 @@ impl TroubleReport {
     pub(crate) fn new(trouble: &Trouble, time_of: impl Fn(Moment) -> String) -> TroubleReport {
         TroubleReport {
             service: trouble.role.to_string(),
-            code: trouble.signature.code.to_owned(),
+            code: trouble.signature.code.into(),
             text: trouble.text(),
             remedy: trouble.signature.remedy.to_owned(),
             since: time_of(trouble.since),

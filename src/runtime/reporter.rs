@@ -21,7 +21,7 @@ use crate::logs::{COORDINATOR_FAILED, Entry, Losses, ReportedTrouble, Step, Trou
 use crate::machine::clock::{Clock, rfc3339, rfc3339_millis};
 use crate::machine::node_lock::StartError;
 use crate::machine::proc::NODE_TAG;
-use crate::model::{EventId, LossKind, Notice, PartitionId, Priority, Role, RunId};
+use crate::model::{Code, EventId, LossKind, Notice, PartitionId, Priority, Role, RunId};
 use crate::plan::Plan;
 use crate::report::actions::LastDeeds;
 use crate::report::ask::{Control, ControlRequest};
@@ -207,15 +207,15 @@ impl Reporter {
     }
 
     /// The code and the sentence of a present trouble, for the other nodes. The line of an unknown error stays here.
-    pub fn trouble(&self) -> Option<(String, String)> {
+    pub fn trouble(&self) -> Option<(Code, String)> {
         let trouble =
             self.troubles.present(self.clock.now()).min_by_key(|it| it.signature.code != COORDINATOR_FAILED)?;
         let text = if trouble.is_known() { trouble.text() } else { trouble.signature.cause.to_owned() };
-        Some((trouble.signature.code.to_owned(), format!("{text}; run kafka-node why there")))
+        Some((trouble.signature.code.into(), format!("{text}; run kafka-node why there")))
     }
 
     /// The same for a recent loss of records.
-    pub fn loss(&self) -> Option<(String, String)> {
+    pub fn loss(&self) -> Option<(Code, String)> {
         let loss = self.recent_losses.shown(&rfc3339_millis(SystemTime::now())).into_iter().next()?;
         Some((
             loss.code,

@@ -8,7 +8,7 @@ use std::fs;
 use kafka_node::checks::{Guard, Override, Proof};
 use kafka_node::cli::Exit;
 use kafka_node::logs::signatures;
-use kafka_node::model::{Code, ObjectionCode};
+use kafka_node::model::{Code, NodeFacts, ObjectionCode};
 use serde::Deserialize;
 
 use crate::codes_in_source::{codes_of, constant};
@@ -102,7 +102,7 @@ fn every_code_has_one_row_and_no_other_has() {
 }
 
 #[test]
-fn every_code_that_chooses_a_level_occurs_and_keeps_its_text_in_json() {
+fn every_code_that_a_decision_reads_occurs_and_keeps_its_text_in_json() {
     let occurring = &of_program(Group::Node) | &of_program(Group::Safety);
     assert!(Code::NAMED.iter().all(|code| occurring.contains(code.as_str())), "{occurring:?}");
     for code in Code::NAMED.iter().chain([&Code::Other("of-the-next-release".to_owned())]) {
@@ -110,6 +110,22 @@ fn every_code_that_chooses_a_level_occurs_and_keeps_its_text_in_json() {
         assert_eq!(json, code.as_str());
         assert_eq!(serde_json::from_value::<Code>(json).ok().as_ref(), Some(code));
     }
+}
+
+#[test]
+fn a_presence_keeps_its_shapes_and_the_codes_of_a_later_release() {
+    let published = serde_json::json!({
+        "kafka_release": null,
+        "disk_free_percent": null,
+        "certificate": ["certificate-new", "a; help: b"],
+        "trouble": ["trouble-new", "c"],
+        "loss": ["loss-new", "d"],
+        "held": ["quorum", "e"],
+        "shortages": [{"code": "shortage-new", "text": "f", "remedy": "g"}],
+    });
+    let facts: NodeFacts = serde_json::from_value(published.clone()).expect("facts");
+    assert_eq!(facts.held, Some((Code::Quorum, "e".to_owned())));
+    assert_eq!(serde_json::to_value(facts).expect("JSON"), published);
 }
 
 #[test]

@@ -256,7 +256,9 @@ impl World {
     fn check_notice(&mut self, node: usize, notice: &Notice) -> Result<(), Broken> {
         let NodeHistory { permission, leaving, followed, step_begun, .. } = &mut self.history.nodes[node];
         match notice {
-            Notice::GateOpens { remarks, .. } if remarks.iter().any(|remark| remark.code == "serves-nothing") => {
+            Notice::GateOpens { remarks, .. }
+                if remarks.iter().any(|remark| remark.code.as_str() == "serves-nothing") =>
+            {
                 permission.exempt = true;
                 hold!(a_node_with_a_ready_broker_never_skips_the_gate(self, node));
             }

@@ -231,20 +231,18 @@ impl Statement {
             subject: Subject::State,
             ..Warning::new(Level::Critical, code, text, remedy)
         };
-        let there = "run kafka-node why on that node";
         let mut warnings = Vec::new();
         if let Some((code, text)) = &facts.held {
-            warnings.push(of_state(code.as_str().into(), text, ""));
-        } else if let Some(path) = &facts.taken_out {
-            let text = format!("the broker was stopped, because the slow disk of {path} made the others wait");
-            warnings.push(of_state(Code::TakenOut, &text, there));
+            warnings.push(of_state(code.clone(), text, ""));
+        } else if let Some(Shortage { code, text, remedy }) = facts.absence() {
+            warnings.push(of_state(code, &text, &remedy));
         } else if !is_healthy && !is_stopping && !status.is_empty() {
-            warnings.push(of_state(Code::NodeUnwell, status, there));
+            warnings.push(of_state(Code::NodeUnwell, status, "run kafka-node why on that node"));
         }
         warnings.extend(facts.gone_back().map(|text| Warning::new(Level::Critical, Code::FormerSettings, text, "")));
         for (code, line) in [&facts.loss, &facts.trouble, &facts.certificate].into_iter().flatten() {
             let (text, remedy) = line.split_once("; help: ").unwrap_or((line, ""));
-            warnings.push(Warning::new(Level::Warning, code.as_str().into(), text, remedy));
+            warnings.push(Warning::new(Level::Warning, code.clone(), text, remedy));
         }
         let seconds_left = Statement::seconds_left(&facts.disks);
         Statement { is_healthy, is_stopping, age, warnings, shortages: facts.shortages.clone(), seconds_left }

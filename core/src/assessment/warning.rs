@@ -87,7 +87,6 @@ impl Warning {
 
     /// What the safety check says about the whole cluster; `None` if an assessment has its own words for that.
     pub fn of_problem(SafetyMessage { code, text }: &SafetyMessage) -> Option<Warning> {
-        let code = Code::from(code.as_str());
         let (level, subject) = match code {
             Code::NodesAbsent | Code::NodeUnwell | Code::BrokersMissing | Code::UnderReplicated | Code::LockTaken => {
                 return None;
@@ -97,7 +96,7 @@ impl Warning {
             Code::DocumentDamaged | Code::ClusterStop => (Level::Warning, Subject::Other),
             _ => (Level::Note, Subject::Other),
         };
-        Some(Warning { subject, ..Warning::new(level, code, text, "") })
+        Some(Warning { subject, ..Warning::new(level, code.clone(), text, "") })
     }
 
     /// `text` names the node whose clock differs.

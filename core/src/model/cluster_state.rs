@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{
-    Awaited, BrakeFacts, ChangeSeen, DiskUse, NodeName, PortClients, ResourceUse, Role, SafetyMessage, SessionId,
+    Awaited, BrakeFacts, ChangeSeen, Code, DiskUse, NodeName, PortClients, ResourceUse, Role, SafetyMessage, SessionId,
     Shortage, UpgradeSeen, WatchdogOff,
 };
 
@@ -84,13 +84,13 @@ pub struct NodeFacts {
     pub old_port: Option<PortClients>,
     /// The code and the sentence if a certificate has a problem, or ends within 30 days.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<(String, String)>,
+    pub certificate: Option<(Code, String)>,
     /// The same for the first known problem in the log of a running JVM.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub trouble: Option<(String, String)>,
+    pub trouble: Option<(Code, String)>,
     /// The same if the broker has lost records in the last 24 hours.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub loss: Option<(String, String)>,
+    pub loss: Option<(Code, String)>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub disks: Vec<DiskUse>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -109,7 +109,7 @@ pub struct NodeFacts {
     pub taken_out: Option<String>,
     /// The code and the sentence if a check holds back the start of a JVM.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub held: Option<(String, String)>,
+    pub held: Option<(Code, String)>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceUse>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
@@ -175,6 +175,13 @@ impl NodeFacts {
             *slowdown = Shortage::new(slowdown.code.clone(), "", "");
         }
         facts
+    }
+
+    /// Why the broker does not run, if it is taken out.
+    pub fn absence(&self) -> Option<Shortage> {
+        let path = self.taken_out.as_ref()?;
+        let text = format!("the broker was stopped, because the slow disk of {path} made the others wait");
+        Some(Shortage::new(Code::TakenOut, text, "run kafka-node why on that node"))
     }
 
     /// A sentence for each JVM that has gone back.

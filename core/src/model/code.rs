@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 macro_rules! codes {
     ($($(#[$about:meta])* $name:ident = $text:literal,)*) => {
-        /// Each code by which a level or a view is chosen has a variant. In JSON it is its text.
+        /// Each code that a decision reads has a variant. In JSON it is its text.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(from = "String", into = "String")]
         pub enum Code {
@@ -62,15 +62,22 @@ codes! {
     ClusterOverloaded = "cluster-overloaded",
 
     // Reasons to wait.
+    BehindInSync = "behind-in-sync",
+    ControllerSilent = "controller-silent",
     DiskStalled = "disk-stalled",
     FormerSettings = "former-settings",
     Gate = "gate",
+    InSyncUnread = "in-sync-unread",
     LockHeld = "lock-held",
     LogDirectory = "log-directory",
+    ProgramsGone = "programs-gone",
+    Quorum = "quorum",
     QuorumSeparate = "quorum-separate",
+    ReplicasLost = "replicas-lost",
     ResumeAwaited = "resume-awaited",
     TakenOut = "taken-out",
     WatchdogOff = "watchdog-off",
+    ZooKeeperSilent = "zookeeper-silent",
 
     // What a read of the cluster finds.
     BrokersMissing = "brokers-missing",
@@ -81,6 +88,7 @@ codes! {
     MembersNotServing = "members-not-serving",
     NodeUnwell = "node-unwell",
     NodesAbsent = "nodes-absent",
+    NotKnown = "not-known",
     NotTakenOver = "not-taken-over",
     Offline = "offline",
     UnderReplicated = "under-replicated",

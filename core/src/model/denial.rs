@@ -11,10 +11,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{NodeName, Span};
+use super::{Code, NodeName, Span};
 
-/// The code of [`SafetyRemark::ClusterStop`]. A node that receives it does not need the maintenance lock.
-pub const CLUSTER_STOP: &str = "power-down";
 /// How many elements of a list a sentence names.
 pub const MOST_NAMED: usize = 10;
 
@@ -98,7 +96,7 @@ pub enum SafetyRemark {
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("{code}: {text}")]
 pub struct SafetyMessage {
-    pub code: String,
+    pub code: Code,
     pub text: String,
 }
 
@@ -163,7 +161,7 @@ impl Denial {
     }
 
     pub fn message(&self) -> SafetyMessage {
-        SafetyMessage { code: self.code().to_owned(), text: self.to_string() }
+        SafetyMessage { code: self.code().into(), text: self.to_string() }
     }
 }
 
@@ -174,14 +172,14 @@ impl SafetyRemark {
             SafetyRemark::NoSpareMember { .. } => "no-spare-member",
             SafetyRemark::ConfigurationsDiffer { .. } => "configurations-differ",
             SafetyRemark::DocumentDamaged { .. } => "document-damaged",
-            SafetyRemark::ClusterStop { .. } => CLUSTER_STOP,
+            SafetyRemark::ClusterStop { .. } => "power-down",
             SafetyRemark::ServesNothing => "serves-nothing",
             SafetyRemark::NotTakenOver { .. } => "not-taken-over",
         }
     }
 
     pub fn message(&self) -> SafetyMessage {
-        SafetyMessage { code: self.code().to_owned(), text: self.to_string() }
+        SafetyMessage { code: self.code().into(), text: self.to_string() }
     }
 }
 

@@ -69,7 +69,7 @@ pub use cluster_state::{
 };
 pub use code::Code;
 pub(crate) use denial::MOST_NAMED;
-pub use denial::{CLUSTER_STOP, Counted, Denial, SafetyMessage, SafetyRemark};
+pub use denial::{Counted, Denial, SafetyMessage, SafetyRemark};
 pub use disk_times::{DeviceRequests, ProbeTimes};
 pub use exit::{Cure, Evidence, ExitCause, ExitStatus, HangKind, SignalReason, Signature, StopCause};
 pub use faults::KafkaFault;

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Code;
 
-/// A warning that blocks no restart. Only a slow disk changes an exit code. Its sentence does not name the node.
+/// The released JSON of a warning that blocks no restart. `Warning::of_shortage` adds the level. Only a slow disk changes
+/// an exit code. Its sentence does not name the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shortage {

@@ -7,10 +7,10 @@ use crate::model::{Automatic, Moment, NodeFacts, Notice, Presence, Shortage};
 use super::messages::{Job, Now};
 use super::wiring::Node;
 
-/// The broker that leads the topic of the presences.
 /// In characters. Each node reads the presences of all others.
 const LONGEST_REASON: usize = 1000;
 
+/// The broker that leads the topic of the presences.
 #[derive(Debug, Default)]
 pub(super) struct PresenceLeader {
     pub(super) is_this_node: bool,
@@ -28,7 +28,7 @@ impl Node {
             held: self
                 .supervisor
                 .first_blocker()
-                .map(|it| (it.code().to_owned(), it.to_string().chars().take(LONGEST_REASON).collect())),
+                .map(|it| (it.code().into(), it.to_string().chars().take(LONGEST_REASON).collect())),
             resources: self.resource_use(now.moment),
             sent_at: i64::try_from(now.since_1970.as_millis()).ok(),
             gap: self.power_cut.gap,

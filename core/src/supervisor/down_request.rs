@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use crate::config::Gate;
 use crate::model::{
-    CLUSTER_STOP, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, Role, RollVerb, SafetyMessage,
-    SafetyOutcome, SafetyRemark, StepResult, StopCause, TokenOutcome, WaitReason,
+    Code, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, Role, RollVerb, SafetyMessage, SafetyOutcome,
+    SafetyRemark, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
 use super::event::{Action, Probe, SAFETY_LIMIT};
@@ -198,7 +198,9 @@ impl Supervisor {
         };
         match outcome {
             // If the whole cluster powers down, the node waits for no other node and needs no lock.
-            SafetyOutcome::Allowed(remarks) if locked || remarks.iter().any(|message| message.code == CLUSTER_STOP) => {
+            SafetyOutcome::Allowed(remarks)
+                if locked || remarks.iter().any(|message| message.code == Code::ClusterStop) =>
+            {
                 self.allow_request(now, remarks);
             }
             SafetyOutcome::Allowed(_) => request.enter(now, Phase::Lock),
@@ -258,7 +260,7 @@ impl Supervisor {
             self.out.act(Action::AnswerReboot(SafetyOutcome::Allowed(remarks.clone())));
         }
         // Nodes that ask the gate after this node has gone could no longer see that the whole cluster powers down.
-        if request.powers_off && remarks.iter().any(|message| message.code == CLUSTER_STOP) {
+        if request.powers_off && remarks.iter().any(|message| message.code == Code::ClusterStop) {
             self.out.act(Action::OrderClusterStop);
         }
         self.out.say(Notice::GateOpens { kind, waited: now.since(request.since), remarks });

@@ -91,7 +91,7 @@ fn a_node_is_stopping_only_until_it_has_stopped_or_runs_plain_kafka() {
 
 #[test]
 fn the_other_nodes_show_why_a_start_is_held_back() {
-    let held = Some(("replicas-lost".to_owned(), "it has lost records; help: kafka-node recover".to_owned()));
+    let held = Some(("replicas-lost".into(), "it has lost records; help: kafka-node recover".to_owned()));
     let statement = Statement::published(false, "kafka down", &NodeFacts { held, ..NodeFacts::default() }, seconds(1));
     let mut seen = cluster();
     seen.nodes[0].supervisor = Supervisor::Says(statement);
@@ -115,9 +115,9 @@ fn three_filling_disks_are_one_line_that_quotes_the_first_to_be_full() {
 #[test]
 fn different_errors_stay_apart_and_the_same_certificate_is_said_once() {
     let mut seen = cluster();
-    let certificate = Some(("certificate-expires".to_owned(), "it ends soon; help: renew it".to_owned()));
+    let certificate = Some(("certificate-expires".into(), "it ends soon; help: renew it".to_owned()));
     for node in &mut seen.nodes[1..] {
-        let trouble = Some(("repeated-error".to_owned(), format!("error of {}", node.name)));
+        let trouble = Some(("repeated-error".into(), format!("error of {}", node.name)));
         let facts = NodeFacts { trouble, certificate: certificate.clone(), ..NodeFacts::default() };
         node.supervisor = Supervisor::Says(Statement::published(true, "", &facts, seconds(1)));
     }

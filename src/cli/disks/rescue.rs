@@ -6,7 +6,7 @@
 use crate::cli::Exit;
 use crate::cli::common::{confirm, fail, log_change, print, print_remark, user_and_node};
 use crate::config::Config;
-use crate::model::{MIB, Priority, ServiceState, size};
+use crate::model::{Code, MIB, Priority, ServiceState, size};
 use crate::report::ask::{self, ControlError};
 use crate::report::status::StatusReport;
 use crate::space::rescue::{Disk, disks, empty_log, is_full, remove_empty_log};
@@ -93,7 +93,7 @@ fn describe(disk: &Disk) -> String {
 }
 
 fn broker_of(status: &StatusReport) -> Broker {
-    if status.waiting_for.iter().any(|waiting| waiting.code == "log-directory") {
+    if status.waits_for(Code::LogDirectory) {
         Broker::LacksDirectory
     } else if status.services.kafka.as_ref().is_some_and(|it| it.state == ServiceState::Ready.as_str()) {
         Broker::Serves

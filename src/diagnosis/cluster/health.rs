@@ -32,8 +32,7 @@ impl ClusterStatus<'_> {
             }
         }
         let problems = self.problems();
-        seen.warnings
-            .extend(problems.iter().filter(|it| it.code != Code::Unread.as_str()).filter_map(Warning::of_problem));
+        seen.warnings.extend(problems.iter().filter(|it| it.code != Code::Unread).filter_map(Warning::of_problem));
         seen.warnings.extend(self.clocks().iter().map(|text| Warning::of_clock(text)));
         seen.warnings.extend(outsiders(&self.last_known).into_iter().map(Warning::of_key));
         // A presence has no room for all reasons, and may be impossible to write. But a node counts as healthy only

@@ -55,7 +55,7 @@ impl ClusterStatus<'_> {
     pub(crate) fn faults_elsewhere(&self) -> Vec<SafetyMessage> {
         let others = self.config.nodes.iter().filter(|node| node.name != self.config.this_node().name);
         let faults = others.flat_map(|node| self.faults(node));
-        let of_nodes = faults.map(|Fault { code, text, .. }| SafetyMessage { code: code.to_owned(), text });
+        let of_nodes = faults.map(|Fault { code, text, .. }| SafetyMessage { code: code.into(), text });
         let denials = self.verdict().denials;
         let further = denials.iter().filter(|denial| !matches!(denial, Denial::BrokersMissing { .. }));
         of_nodes.chain(further.map(Denial::message)).collect()

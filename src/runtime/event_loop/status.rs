@@ -122,7 +122,7 @@ impl EventLoop {
         facts.former_settings = self.settings.roles();
         facts.old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
         let warning = self.node.certificates().iter().find_map(|it| it.warning.as_ref());
-        facts.certificate = warning.map(|it| (it.code.to_string(), format!("{}; help: {}", it.text, it.remedy)));
+        facts.certificate = warning.map(|it| (it.code.clone(), format!("{}; help: {}", it.text, it.remedy)));
         facts.trouble = self.reporter.trouble();
         facts.loss = self.reporter.loss();
     }

@@ -119,7 +119,7 @@ mod tests {
     /// The outcome for broker 1: the codes of its denials, or its name.
     fn outcome(view: &ClusterSnapshot, lagging: &[BrokerId]) -> String {
         match judge_failover(view, BrokerId(1), lagging) {
-            FailoverOutcome::Unsafe(denials) => denials.into_iter().map(|denial| denial.code).collect(),
+            FailoverOutcome::Unsafe(denials) => denials.into_iter().map(|denial| denial.code.to_string()).collect(),
             other => format!("{other:?}"),
         }
     }

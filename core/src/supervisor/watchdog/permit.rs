@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use crate::model::{FailoverOutcome, HangKind, Moment, Notice, Remedy, Restraint, SafetyMessage};
+use crate::model::{Code, FailoverOutcome, HangKind, Moment, Notice, Remedy, Restraint, SafetyMessage};
 use crate::supervisor::event::Probe;
 use crate::supervisor::node::Supervisor;
 use crate::supervisor::policy::{FAILOVER_AGAIN, FAILOVER_AGAIN_CAP, FAILOVER_FRESH};
@@ -108,7 +108,8 @@ fn objections(outcome: &FailoverOutcome, remedy: &Remedy) -> Option<Vec<SafetyMe
         }
         // Other replicas cannot get in sync before this very broker has restarted.
         (FailoverOutcome::Unsafe(denials), Remedy::Restart { kind: HangKind::IsrFrozen, .. }) => {
-            let others: Vec<_> = denials.iter().filter(|denial| denial.code != "under-replicated").cloned().collect();
+            let others: Vec<_> =
+                denials.iter().filter(|denial| denial.code != Code::UnderReplicated).cloned().collect();
             (!others.is_empty()).then_some(others)
         }
         (FailoverOutcome::Unsafe(denials), Remedy::Fence(_) | Remedy::TakeOut { .. } | Remedy::Restart { .. }) => {
