@@ -1,7 +1,7 @@
-//! Measures what this node publishes for people on other nodes: the release of Kafka that runs, the free disk space,
-//! and pending restarts. The loop adds it to the presence.
+//! Measures what this node publishes for people on other nodes: the release of Kafka that runs, and pending restarts.
+//! The loop adds it to the presence.
 //!
-//! Effects: reads `/proc`, the sizes of file systems and the configuration, in a job that may block; the clock.
+//! Effects: reads `/proc` and the configuration, in a job that may block; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -18,13 +18,12 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::{chosen_file, release_of};
-use crate::model::{DiskFacts, NodeFacts, Role};
+use crate::model::{NodeFacts, Role};
 use crate::plan::{Plan, make};
-use crate::report::figures::{DiskFigures, disk};
 
 use super::jobs::{JobResult, Jobs, Kind};
 
-/// Time between two looks at the disks and the files. With ZooKeeper a change of the result costs a write.
+/// Time between two looks at the files.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// The pid of each role, in the order of [`Role::ALL`].
@@ -46,7 +45,6 @@ pub(super) struct Facts {
 pub(super) enum Measured {
     Release { jvm: i32, release: String },
     Pending { needs_reload: bool, needs_restart: Vec<Role> },
-    Disks { free_percent: Option<u8>, log_dirs: Vec<DiskFacts> },
 }
 
 impl Facts {
@@ -85,9 +83,6 @@ impl Facts {
                 let (needs_reload, found) = pending(&plan.config, stamps);
                 send(Measured::Pending { needs_reload, needs_restart: found.restarts() });
             }
-            if is_due {
-                results.add(JobResult::Facts(measure_disks(&plan)));
-            }
         });
     }
 
@@ -102,10 +97,6 @@ impl Facts {
                 facts.needs_reload = needs_reload;
                 facts.needs_restart = needs_restart;
             }
-            Measured::Disks { free_percent, log_dirs } => {
-                facts.disk_free_percent = free_percent;
-                facts.log_dirs = log_dirs;
-            }
         }
     }
 }
@@ -113,19 +104,6 @@ impl Facts {
 /// The data directories of all roles of this node.
 pub(super) fn own_directories(Plan { config, .. }: &Plan) -> Vec<PathBuf> {
     config.this_node().roles.iter().flat_map(|role| data_directories(config, role)).map(|(_, path)| path).collect()
-}
-
-fn measure_disks(plan: &Plan) -> Measured {
-    let disks: Vec<_> = own_directories(plan).iter().filter_map(|path| disk(path)).collect();
-    let is_log_dir = |it: &&DiskFigures| plan.config.kafka.log_dirs.contains(&PathBuf::from(&it.path));
-    Measured::Disks {
-        free_percent: disks.iter().map(DiskFigures::free_percent).min(),
-        log_dirs: disks.iter().filter(is_log_dir).map(disk_facts).collect(),
-    }
-}
-
-fn disk_facts(disk: &DiskFigures) -> DiskFacts {
-    DiskFacts { path: disk.path.clone(), bytes: disk.size, free_percent: disk.free_percent() }
 }
 
 /// Whether the files differ from the supervisor's configuration `loaded`, and how they differ from the JVMs. `stamps`
@@ -175,7 +153,7 @@ mod tests {
     use crate::plan::{Java, KafkaInstall};
 
     #[test]
-    fn the_release_is_that_of_the_running_jvm_and_disks_and_files_are_examined_rarely() {
+    fn the_release_is_that_of_the_running_jvm_and_files_are_examined_rarely() {
         let directory = tempfile::tempdir().expect("a directory");
         let (path, at) = (directory.path().join("kafka-node.toml"), directory.path().display());
         let text =
@@ -205,8 +183,7 @@ mod tests {
         let down = refresh(&mut facts, None).expect("a measurement");
         let (running, again) = (refresh(&mut facts, jvm), refresh(&mut facts, jvm));
         child.wait().expect("it exits when its input is closed");
-        assert!(down.kafka_release.is_none() && down.disk_free_percent.is_some(), "{down:?}");
-        assert!(down.log_dirs.len() == 1 && down.log_dirs[0].bytes > 0 && !down.needs_reload, "{down:?}");
+        assert!(down.kafka_release.is_none() && !down.needs_reload, "{down:?}");
         assert_eq!(running, Some(NodeFacts { kafka_release: Some("3.9.1".to_owned()), ..down.clone() }));
         assert_eq!((again, facts.current(Some(1)), facts.current(None)), (None, down.clone(), down));
         for (more, needs_reload) in [("# a comment", false), ("stop.grace = '1m'", true), ("?", true), ("", false)] {

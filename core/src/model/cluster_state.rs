@@ -2,12 +2,14 @@
 //! has the maintenance lock, the rolling restart ("roll"), and the order to stop all nodes. `cluster::store` reads and
 //! writes this data; `supervisor` acts on it.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::{
     Awaited, BrakeFacts, ChangeSeen, Code, DiskUse, NodeName, PortClients, ResourceUse, Role, SafetyMessage, SessionId,
-    Shortage, UpgradeSeen, WatchdogOff,
+    Shortage, UpgradeSeen, WatchdogOff, free_percent,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -67,7 +69,7 @@ pub struct NodeFacts {
     pub kafka_release: Option<String>,
     /// Of the data directory whose disk is fullest.
     pub disk_free_percent: Option<u8>,
-    /// The broker's log directories. Brokers before Kafka 3.3 do not tell their free space.
+    /// Only kafka-node 0.7.0 reads it, for brokers before Kafka 3.3, which do not tell their free space.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub log_dirs: Vec<DiskFacts>,
     /// The JVMs that a restart would change or stop.
@@ -175,6 +177,17 @@ impl NodeFacts {
             *slowdown = Shortage::new(slowdown.code.clone(), "", "");
         }
         facts
+    }
+
+    /// Fills the fields that repeat `disks`. The `log_dirs` are among the `data_dirs`.
+    pub fn add_percentages(&mut self, data_dirs: &[PathBuf], log_dirs: &[PathBuf]) {
+        let of_directory = |path: &PathBuf| {
+            let disk = self.disks.iter().find(|it| it.has(path))?;
+            let free_percent = free_percent(disk.free, disk.size)?;
+            Some(DiskFacts { path: path.display().to_string(), bytes: disk.size, free_percent })
+        };
+        self.log_dirs = log_dirs.iter().filter_map(of_directory).collect();
+        self.disk_free_percent = data_dirs.iter().filter_map(of_directory).map(|it| it.free_percent).min();
     }
 
     /// Why the broker does not run, if it is taken out.

@@ -1,5 +1,7 @@
 //! What runs out on a node, as its supervisor tells people and the other nodes.
 
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 use super::Code;
@@ -51,6 +53,10 @@ pub fn free_percent(free: u64, size: u64) -> Option<u8> {
 }
 
 impl DiskUse {
+    pub fn has(&self, directory: &Path) -> bool {
+        self.paths.iter().any(|it| Path::new(it) == directory)
+    }
+
     /// The [`free_percent`] of the fullest of these disks.
     pub fn least_free_percent(disks: &[DiskUse]) -> Option<u8> {
         disks.iter().filter_map(|disk| free_percent(disk.free, disk.size)).min()
@@ -84,6 +90,7 @@ pub struct BrakeFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::{DiskFacts, NodeFacts};
 
     #[test]
     fn the_free_share_is_rounded_down_once() {
@@ -91,5 +98,14 @@ mod tests {
         assert_eq!(percent(737_000), Some(73));
         assert_eq!(percent(730_000), Some(73), "as a presence has it");
         assert_eq!(percent(1_000_050), Some(100));
+    }
+
+    #[test]
+    fn a_presence_has_the_percentages_of_its_disks() {
+        let disk = |path: &str, free| DiskUse { paths: vec![path.to_owned()], size: 1000, free, ..DiskUse::default() };
+        let mut facts = NodeFacts { disks: vec![disk("/a/", 420), disk("/metadata", 70)], ..NodeFacts::default() };
+        facts.add_percentages(&["/a".into(), "/metadata".into()], &["/a".into()]);
+        assert_eq!(facts.log_dirs, [DiskFacts { path: "/a".to_owned(), bytes: 1000, free_percent: 42 }]);
+        assert_eq!(facts.disk_free_percent, Some(7));
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn add_measured(reported: &mut Vec<DiskUse>, measured: Vec<DiskUse>) 
 }
 
 pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Replicas>) -> NodeUse {
-    let NodeFacts { disks, log_dirs, mut shortages, .. } = facts.cloned().unwrap_or_default();
+    let NodeFacts { disks, mut shortages, .. } = facts.cloned().unwrap_or_default();
     shortages.retain(|it| ![Code::HeapFull, Code::RestartFails].contains(&it.code) && !it.is_slowdown());
     let reported = disks.into_iter().map(
         |DiskUse { paths, size, free, free_inodes_percent, seconds_left, reserve, other_files_grow }| Disk {
@@ -95,10 +95,8 @@ pub(super) fn join(name: &str, facts: Option<&NodeFacts>, replicas: Option<&Repl
 
     // Brokers report directories, and not which of them share a file system.
     let of_broker = replicas.iter().flat_map(|it| &it.log_dirs).filter_map(|it| Some((&it.path, it.space?)));
-    let rounded =
-        log_dirs.iter().map(|it| (&it.path, (it.bytes, it.bytes / 100 * u64::from(it.free_percent.min(100)))));
     let mut ungrouped_sizes = Vec::new();
-    for (path, (size, free)) in rounded.chain(of_broker) {
+    for (path, (size, free)) in of_broker {
         if !disks.iter().any(|disk| has_path(&disk.paths, path)) {
             disks.push(Disk { paths: vec![path.clone()], size, free, ..Disk::default() });
             ungrouped_sizes.push(size);

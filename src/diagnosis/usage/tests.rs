@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::client::kafka::replicas::{Log, LogDir};
-use crate::model::{DiskFacts, DiskUse, NodeFacts, Reserve};
+use crate::model::{DiskUse, NodeFacts, Reserve};
 
 use super::advice::{Advice, Limit, choose};
 use super::nodes::{Disk, join};
@@ -45,8 +45,8 @@ fn other_files_are_counted_only_if_all_topics_on_the_disk_are_known() {
             join("n", Some(facts), Some(replicas)).disks.iter().map(|it| (it.free, it.topic_bytes, it.other_bytes)),
         )
     };
-    let log_dirs = ["/a", "/b"].map(|path| DiskFacts { path: path.to_owned(), bytes: 1000, free_percent: 10 }).into();
-    let mut facts = NodeFacts { log_dirs, ..NodeFacts::default() };
+    replicas.log_dirs.iter_mut().for_each(|it| it.space = Some((1000, 100)));
+    let mut facts = NodeFacts::default();
     assert_eq!(figures(&facts, &replicas), [(100, Some(300), None), (100, Some(200), None)]);
     let paths = vec!["/a/".to_owned(), "/b".to_owned()];
     facts.disks.push(DiskUse { paths, size: 1000, free: 100, reserve: Reserve::Kept(50), ..DiskUse::default() });

@@ -286,9 +286,8 @@ async fn add_space(config: &Config, store: &Store, observed: &mut Observed, dead
         let node = config.nodes_with(Role::Kafka).find(|node| node.name == online.node);
         let Some(broker) = node.and_then(|node| observed.layout.brokers.get_mut(&node.broker)) else { continue };
         for directory in broker.directories.iter_mut().filter(|directory| directory.space.is_none()) {
-            let disk = online.facts.log_dirs.iter().find(|disk| Path::new(&disk.path) == Path::new(&directory.path));
-            directory.space =
-                disk.map(|it| Space { total: it.bytes, free: it.bytes / 100 * u64::from(it.free_percent) });
+            let disk = online.facts.disks.iter().find(|disk| disk.has(Path::new(&directory.path)));
+            directory.space = disk.map(|it| Space { total: it.size, free: it.free });
         }
     }
     Ok(())

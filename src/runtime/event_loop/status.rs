@@ -115,8 +115,7 @@ impl EventLoop {
     pub(super) fn add_facts_for_people(&self, facts: &mut NodeFacts) {
         let measured = self.facts.current(self.main_jvm());
         facts.kafka_release = measured.kafka_release;
-        facts.disk_free_percent = measured.disk_free_percent;
-        facts.log_dirs = measured.log_dirs;
+        facts.add_percentages(&own_directories(&self.plan), &self.plan.config.kafka.log_dirs);
         facts.needs_restart = measured.needs_restart;
         facts.needs_reload = measured.needs_reload;
         facts.former_settings = self.settings.roles();
