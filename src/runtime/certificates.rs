@@ -58,6 +58,7 @@ fn seen(certificate: &ListenerCertificate) -> CertificateSeen {
     let shown = finding.filter(|finding| matches!(finding.weight, Weight::Refuse | Weight::Warn));
     let mut digest = DefaultHasher::new();
     certificate.hash(&mut digest);
+    let is_overridden = matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret);
     CertificateSeen {
         role: certificate.role,
         listener: certificate.listener.clone(),
@@ -66,7 +67,8 @@ fn seen(certificate: &ListenerCertificate) -> CertificateSeen {
         awaits_load: awaits_load(certificate),
         serves_expired: certificate.serves_expired(),
         is_expired: certificate.problem == Some(AccessError::Expired),
-        is_overridden: matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret),
+        is_overridden,
+        responds: is_overridden || certificate.is_served.is_some(),
         expires: certificate.expires,
         problem: certificate.code(),
         warning: shown.map(|finding| Shortage::new(finding.code.into(), finding.text, finding.remedy)),

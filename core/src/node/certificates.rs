@@ -36,6 +36,8 @@ pub struct CertificateSeen {
     pub is_expired: bool,
     /// A dynamic setting names the store.
     pub is_overridden: bool,
+    /// The listener has completed a handshake. Only then can an examination notice a dynamic setting.
+    pub responds: bool,
     /// In seconds since 1970.
     pub expires: Option<i64>,
     /// The code of the finding in `kafka-node check`.
@@ -104,6 +106,12 @@ impl Certificates {
     }
 
     pub(super) fn note_examination(&mut self, now: Moment, mut seen: Vec<CertificateSeen>) {
+        // The configured store of an overridden listener is unused, and may have expired long ago.
+        for silent in seen.iter_mut().filter(|it| !it.responds) {
+            if let Some(previous) = self.shown.iter().find(|it| it.listener == silent.listener && it.is_overridden) {
+                *silent = CertificateSeen { awaits_load: false, ..previous.clone() };
+            }
+        }
         // A broker passes its request on to the controllers, so it needs their certificates first.
         seen.sort_by_key(|it| it.role != Role::Controller);
         let left = match self.round {
@@ -236,6 +244,7 @@ mod tests {
             serves_expired: false,
             is_expired: false,
             is_overridden: false,
+            responds: true,
             expires: None,
             problem: None,
             warning: Some(Shortage::new("certificate-not-loaded".into(), "", "")),
@@ -289,6 +298,23 @@ mod tests {
         }
         assert_eq!(minutes, [0, 1, 2, 3, 5, 8, 14, 25, 47, 90, 150, 210, 239]);
         assert_eq!(all_lines, 2, "the failure and the warning, each once a day");
+    }
+
+    #[test]
+    fn the_unused_store_of_an_overridden_listener_is_not_judged_while_the_broker_is_down() {
+        let served = CertificateSeen { awaits_load: false, warning: None, ..renewed(Role::Kafka, 1) };
+        let warning = Some(Shortage::new("certificate-expired".into(), "", ""));
+        let configured = |responds| CertificateSeen { responds, warning: warning.clone(), ..served.clone() };
+        for is_overridden in [true, false] {
+            let mut watch = Certificates::new(true);
+            round(&mut watch, 0, vec![CertificateSeen { is_overridden, ..served.clone() }], true);
+            for second in [60, 120] {
+                round(&mut watch, second, vec![configured(false)], true);
+                assert_eq!(watch.shown[0].warning.is_none(), is_overridden);
+            }
+            round(&mut watch, 180, vec![configured(true)], true);
+            assert_eq!(watch.shown[0].warning, warning, "the operator has removed the setting");
+        }
     }
 
     #[test]
