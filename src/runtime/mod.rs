@@ -29,7 +29,6 @@ mod signal;
 mod space;
 mod start_files;
 pub mod systemd;
-mod turns;
 mod voters;
 mod watchdog;
 mod write_back;

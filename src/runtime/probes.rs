@@ -25,6 +25,7 @@ use crate::client::connection::connector::Connector;
 use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
+use crate::cluster::store::turns::LastHolder;
 use crate::cluster::store::{Notary, Store};
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
@@ -50,7 +51,6 @@ use super::event_loop::{Before, SuccessorCheck};
 use super::follower::Follower;
 use super::questions::QuestionWatch;
 use super::shared_documents::{SharedDocuments, topic_of};
-use super::turns::LastHolder;
 
 /// Time limit for closing the ZooKeeper session. A server confirms it within milliseconds, but if the last server has
 /// just stopped, no confirmation arrives.

@@ -22,6 +22,7 @@ use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::OTHER_REPLY;
 use crate::cluster::safety::failover::needs_no_turn;
+use crate::cluster::store::turns::{FENCINGS, LastHolder, by_clock, next_request};
 use crate::cluster::store::{Notary, Store, StoreError};
 use crate::cluster::watch::controllers::Controllers;
 use crate::config::Config;
@@ -40,7 +41,6 @@ use crate::upgrade::work::choose::{choose, may_enter};
 use super::child::Child;
 use super::event_loop::{Before, SuccessorCheck};
 use super::follower::Follower;
-use super::turns::{FENCINGS, LastHolder, RESTARTS, next_request};
 
 /// The time limit of a request to the topic.
 pub(super) const TOPIC_LIMIT: Duration = Duration::from_secs(4);
@@ -196,17 +196,11 @@ impl SharedDocuments {
         if !matches!(outcome, TokenOutcome::Unreadable(_)) {
             return Event::Token { ask, outcome };
         }
-        let outcome = match remedy {
-            Remedy::Restart { .. } if RESTARTS.wait(config, now).is_zero() => TokenOutcome::Held,
-            Remedy::Restart { .. } | Remedy::ReplaceVoter | Remedy::GoBack { .. } => {
-                TokenOutcome::Taken(RESTARTS.holder(config, now))
-            }
+        match by_clock(config, remedy, now) {
+            Some(outcome) => Event::Token { ask, outcome },
             // This request is too old to act on, so the next one follows at once.
-            Remedy::Fence(_) | Remedy::TakeOut { .. } => {
-                return await_turn(Instant::now() + FENCINGS.wait(config, now) + PROBE_LIMIT, Duration::ZERO);
-            }
-        };
-        Event::Token { ask, outcome }
+            None => await_turn(Instant::now() + FENCINGS.wait(config, now) + PROBE_LIMIT, Duration::ZERO),
+        }
     }
 
     /// Whether the active controller's report lets this node fence its broker at once.

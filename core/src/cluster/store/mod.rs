@@ -8,6 +8,7 @@ pub mod presences;
 pub mod succession;
 pub mod tail;
 pub mod topic_settings;
+pub mod turns;
 
 use std::time::Duration;
 
