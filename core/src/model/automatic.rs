@@ -1,6 +1,7 @@
 //! The one list of the automatic actions of kafka-node, and whether each acts or only reports.
 //!
-//! `Supervisor::mode` answers that for the present moment. No other code reads the watchdog's switch to decide.
+//! `Supervisor::mode` answers that for the present moment. Only the check before a take-out also reads the cluster's
+//! switches itself, because a slow disk can keep them from the supervisor.
 
 use std::collections::BTreeSet;
 
