@@ -119,7 +119,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             let doc = store.read::<ApplyDoc>(limit).await;
             doc.map(|doc| Reply::Change(Box::new(doc))).map_err(|error| error.to_string())
         }
-        Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, due.as_ref()).await.map(Reply::Worked),
+        Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, Some(&due)).await.map(Reply::Worked),
         Request::Aftermath => aftermath::read(config, &store).await.map(Reply::Aftermath),
         Request::TellHistory(question) => inquiry::tell(config, &store, question).await.map(|()| Reply::Told),
         Request::RescueBrake => rescue::set_brake(config).await.map(|()| Reply::BrakeChanged),

@@ -72,9 +72,8 @@ pub enum Request {
     ChangeBrake(Change),
     /// Read the cluster for the web page.
     ReadCluster,
-    /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come; a supervisor of an
-    /// earlier release does not name it.
-    UpgradeWork { due: Option<WorkTask> },
+    /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come.
+    UpgradeWork { due: WorkTask },
     /// Answer `kafka-node apply`, or do this node's next task in its change.
     ApplyWork { due: WorkTask },
     /// Read which release the last upgrade has chosen for this node.

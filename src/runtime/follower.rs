@@ -38,7 +38,7 @@ impl Followed for UpgradeSeen {
     }
 
     fn request(due: WorkTask) -> Request {
-        Request::UpgradeWork { due: Some(due) }
+        Request::UpgradeWork { due }
     }
 }
 

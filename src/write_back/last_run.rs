@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(runs.map(|run| run.gap.unwrap().unwritten_since.is_some()), [true, false, false]);
     }
 
-    /// From when records may be missing after a reboot. The files are those of 0.6.0, and `before` adds to them.
+    /// From when records may be missing after a reboot. `before` adds to the files of the last run.
     fn missing_since(before: impl FnOnce(&Path)) -> Option<u64> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();

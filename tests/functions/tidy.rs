@@ -109,10 +109,10 @@ struct Source {
 
 impl Source {
     fn new(path: &str, text: &str) -> Source {
-        let without_tests = match text.find("#[cfg(test)]\nmod ") {
-            Some(at) => &text[..at],
-            None => text,
-        };
+        // Code may follow `mod tests;`, but clippy allows none after a module that is written out.
+        let is_written_out = |at: &usize| text[*at..].lines().nth(1).is_some_and(|line| line.ends_with('{'));
+        let tests = text.match_indices("#[cfg(test)]\nmod ").map(|(at, _)| at).find(is_written_out);
+        let without_tests = &text[..tests.unwrap_or(text.len())];
         Source { path: path.to_owned(), text: text.to_owned(), code: spell_out(&blank(without_tests)) }
     }
 
@@ -328,12 +328,11 @@ const READERS: &[&str] = &[
 ];
 
 fn only_readers_name_an_old_release(source: &Source) -> Complaints {
-    let product = source.text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
     let is_named = |line: &str| {
         let mut numbers = line.split(|c: char| !c.is_ascii_digit() && c != '.');
         numbers.any(|number| OLD_RELEASES.contains(&number.trim_end_matches('.')))
     };
-    let found = product.lines().position(is_named);
+    let found = source.text.lines().position(is_named);
     match (found, READERS.contains(&source.path.as_str())) {
         (Some(index), false) => vec![format!("{}: names a release beside which no node runs", index + 1)],
         (None, true) => vec!["1: is in READERS, but names no old release".to_owned()],
@@ -405,7 +404,7 @@ fn a_branch_for_an_old_release_is_caught() {
     check(
         only_readers_name_an_old_release,
         "src/cli/run.rs",
-        "// For nodes with 0.3.0.",
+        "#[cfg(test)]\nmod tests {\n// For nodes with 0.3.0.\n}",
         "// Kafka 0.10.3.0, 10.0.1.0",
     );
 }
@@ -432,7 +431,7 @@ fn an_import_to_the_right_is_caught() {
     check(
         rule,
         "src/model/mod.rs",
-        "use crate::config::Config;",
+        "#[cfg(test)]\nmod tests;\nuse crate::config::Config;",
         "#[cfg(test)]\nmod tests {\n use crate::config::Config;\n}",
     );
 }

@@ -34,11 +34,11 @@ const RANK_SECONDS: u64 = 10;
 /// How often ZooKeeper's servers restart together for one stage before an operator has to look.
 const MOST_RESTARTS: u32 = 3;
 pub const CONTINUED: &str = "another node or command has continued the change meanwhile";
-/// The beginning of the reason why a change has stopped that a new plan can complete. Old nodes read it.
+/// The beginning of the reason why a change has stopped that a new plan can complete.
 pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
 pub const EDITED: &str =
     "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
-/// The beginning of the reason of each rolling restart that is a stage. Old nodes read it.
+/// The beginning of the reason of each rolling restart that is a stage.
 pub(super) const ROLL_REASON: &str = "apply, step";
 /// The format version of a document whose job has work left, or whose change secures the cluster.
 const JOB_FORMAT: u64 = 2;

@@ -228,7 +228,7 @@ pub enum WaitReason {
         "the broker cannot finish its shutdown without a ZooKeeper quorum; start ZooKeeper on the other nodes, or the broker will be killed once it makes no progress after the time in [stop] grace"
     )]
     StopNeedsQuorum,
-    /// Without a quorum these brokers would hang during their shutdown until they are killed.
+    /// Without a quorum this node's broker would hang during its shutdown until it is killed.
     #[error("{} keeps running until Kafka has stopped", .role.name())]
     KafkaFirst { role: Role },
     /// Kafka waits for the quorum member on this node. If the other members are ready, but this one does not join them

@@ -101,7 +101,7 @@ pub struct Step {
     /// What the node runs from this step on; `None` if the roll is not part of an upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
-    /// The roles whose JVMs a restart stops; empty for all JVMs. An earlier release of kafka-node restarts all.
+    /// The roles whose JVMs a restart stops; empty for all JVMs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Role>,
 }

@@ -257,8 +257,6 @@ fn a_broker_that_an_operator_has_emptied_is_not_new() {
     case.request.fill = vec![BrokerId(3)];
     assert_eq!(case.stages(), ["fill 3"]);
     assert_eq!(three_nodes().replicas_on(&[1, 2]).stages(), ["fill 3"], "it has never had a replica");
-    let unknown = three_nodes().replicas_on(&[1, 2]).all(|report| report.had_replicas = None);
-    assert_eq!(unknown.stages(), NOTHING, "kafka-node 0.3.0 has dropped the field");
 }
 
 #[test]

@@ -5,8 +5,6 @@ use kafka_node_core::apply::planning::{Planned, Request};
 use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::succession::{Succession, succession};
 use kafka_node_core::apply::tasks::{Action, Task, kept_directory, of_duty};
-use kafka_node_core::cluster::documents::json;
-use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::Order;
 use kafka_node_core::membership::moves::Mode;
@@ -154,20 +152,6 @@ fn automation_leaves_a_job_alone_and_only_the_same_job_joins_it() {
         Succession::Refused(_)
     ));
     assert!(matches!(after(change(&[restart(&[])]), Job::Balance), Succession::Refused(_)));
-}
-
-/// `json::parse` is how kafka-node 0.3.0 reads the document.
-#[test]
-fn an_earlier_release_takes_the_document_for_a_later_one_while_a_job_has_work_left() {
-    let is_hidden = |change| {
-        let doc = ApplyDoc { change: Some(change), ..ApplyDoc::default() };
-        assert_eq!(ApplyDoc::parse(doc.render().as_bytes()).as_ref(), Ok(&doc));
-        json::parse::<ApplyDoc>(doc.render().as_bytes(), "it").is_err_and(|error| error.is_of_later_release())
-    };
-    let aborted = job(Order::Abort.state("root"));
-    assert!(is_hidden(job(RollState::Running)) && is_hidden(job(Order::Pause.state("root"))));
-    assert!(is_hidden(Change { moving: with_batch(), ..aborted.clone() }));
-    assert!(!is_hidden(aborted) && !is_hidden(job(RollState::Done)) && !is_hidden(change(&[restart(&[])])));
 }
 
 #[test]
