@@ -1,22 +1,26 @@
 //! Checks from outside whether ZooKeeper and Kafka are ready: ZooKeeper's `srvr` must show a mode, and the broker must
 //! answer a Metadata request and list itself. kafka-node's own probes are not used, so that the benchmarks measure
 //! kafka-node and the stock command lines in the same way.
+//!
+//! Unless it says otherwise, each request has the oldest version that Kafka 4 accepts. Kafka 2.6 has these too.
 
 pub mod configs;
 pub mod quorum;
 pub mod requests;
 
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{
+    ApiKey, BrokerId, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader, TopicName,
+};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
+
 /// The time limit of each network operation.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A `Metadata` request, version 1: the first version whose response lists the brokers when no topic is requested.
-/// After the version come the correlation id and the client's name.
-const METADATA: &[u8] = b"\0\x03\0\x01\0\0\0\x07\0\x05bench";
-/// A `CreateTopics` request, version 2: the oldest version that Kafka 4 accepts.
-const CREATE_TOPICS: &[u8] = b"\0\x13\0\x02\0\0\0\x07\0\x05bench";
 
 /// Returns `true` if the ZooKeeper server at this address is ready.
 pub fn zookeeper_serves(address: Ipv4Addr) -> bool {
@@ -74,52 +78,86 @@ impl Metadata {
 
 /// Requests metadata from the broker at this address.
 pub fn metadata(address: Ipv4Addr, topic: Option<&str>) -> Option<Metadata> {
-    let mut request = METADATA.to_vec();
-    request.extend(i32::from(topic.is_some()).to_be_bytes()); // number of topics
-    if let Some(topic) = topic {
-        request.extend(string(topic));
+    let topic = topic.map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+    read_metadata(&address, Some(Vec::from_iter(topic))).ok()
+}
+
+/// Requests the metadata of all topics. Unlike a request that names a topic, it never creates one.
+pub fn all_metadata(broker: &dyn Broker) -> Result<Metadata> {
+    read_metadata(broker, None)
+}
+
+fn read_metadata(broker: &dyn Broker, topics: Option<Vec<MetadataRequestTopic>>) -> Result<Metadata> {
+    // Version 0 takes an empty list for all topics.
+    let response: MetadataResponse =
+        call(broker, ApiKey::Metadata, 1, &MetadataRequest::default().with_topics(topics))?;
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+    let mut partitions = Vec::new();
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            partitions.push(Partition {
+                topic: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
+                id: partition.partition_index.try_into()?,
+                leader: partition.leader_id.0,
+                replicas: ids(&partition.replica_nodes),
+                isr: ids(&partition.isr_nodes),
+            });
+        }
     }
-    read(&mut send_request(address, &request).ok()?).ok()
+    partitions.sort_by_key(|partition| partition.id);
+    let mut brokers = Vec::from_iter(response.brokers.iter().map(|broker| broker.node_id.0));
+    brokers.sort_unstable();
+    Ok(Metadata { brokers, controller: response.controller_id.0, partitions })
 }
 
-/// A request for the metadata of all topics. Unlike a request that names a topic, it never creates one.
-pub fn all_topics() -> Vec<u8> {
-    [METADATA, &(-1_i32).to_be_bytes()].concat()
+/// A way to reach a broker.
+pub trait Broker {
+    /// Sends a request with its length field, and returns the response after its length field.
+    fn exchange(&self, frame: &[u8]) -> Result<Vec<u8>>;
 }
 
-/// Requests the metadata of all topics from the broker at this address.
-pub fn all_metadata(address: Ipv4Addr) -> io::Result<Metadata> {
-    read(&mut send_request(address, &all_topics())?)
+impl Broker for Ipv4Addr {
+    fn exchange(&self, frame: &[u8]) -> Result<Vec<u8>> {
+        connect(*self, 9092)?.exchange(frame)
+    }
 }
 
-/// Creates a topic with one partition. The controller must acknowledge this change of metadata.
-pub fn create_topic(address: Ipv4Addr, name: &str) -> io::Result<bool> {
-    let mut request = CREATE_TOPICS.to_vec();
-    request.extend(1_i32.to_be_bytes()); // number of topics
-    request.extend(string(name));
-    request.extend(1_i32.to_be_bytes()); // partitions
-    request.extend(1_i16.to_be_bytes()); // replicas
-    request.extend([0; 8]); // no replica assignment, no topic configuration
-    request.extend(1000_i32.to_be_bytes()); // timeout in milliseconds
-    request.push(0); // not validate-only
-    let mut answer = send_request(address, &request)?;
-    bytes::<12>(&mut answer)?; // correlation id, throttle time, number of topics
-    skip_string(&mut answer)?; // topic name
-    bytes(&mut answer).map(|error| error == [0; 2])
+impl Broker for TcpStream {
+    fn exchange(&self, frame: &[u8]) -> Result<Vec<u8>> {
+        let (mut stream, mut length, mut response) = (self, [0; 4], Vec::new());
+        stream.write_all(frame)?;
+        stream.read_exact(&mut length)?;
+        stream.take(u32::from_be_bytes(length).into()).read_to_end(&mut response)?;
+        Ok(response)
+    }
 }
 
-/// Sends a request, and returns the response after its length field.
-fn send_request(address: Ipv4Addr, request: &[u8]) -> io::Result<impl Read + use<>> {
-    let mut stream = connect(address, 9092)?;
-    stream.write_all(&u32::try_from(request.len()).map_err(io::Error::other)?.to_be_bytes())?;
-    stream.write_all(request)?;
-    let mut answer = BufReader::new(stream);
-    number(&mut answer).map(|_| answer)
+fn call<R, A>(broker: &dyn Broker, key: ApiKey, version: i16, request: &R) -> Result<A>
+where
+    R: Encodable + HeaderVersion,
+    A: Decodable + HeaderVersion,
+{
+    let header = RequestHeader::default().with_request_api_key(key as i16).with_request_api_version(version);
+    let mut frame = Vec::new();
+    header.with_client_id(Some(text("bench"))).encode(&mut frame, R::header_version(version))?;
+    request.encode(&mut frame, version)?;
+    let response = broker.exchange(&[&u32::try_from(frame.len())?.to_be_bytes()[..], &frame].concat())?;
+    let mut response = bytes::Bytes::from(response);
+    ResponseHeader::decode(&mut response, A::header_version(version))?;
+    A::decode(&mut response, version)
 }
 
-/// Encodes a string with a length of two bytes.
-fn string(text: &str) -> Vec<u8> {
-    [&u16::try_from(text.len()).unwrap_or_default().to_be_bytes(), text.as_bytes()].concat()
+fn ensure_no_error(code: i16, message: Option<&StrBytes>) -> Result<()> {
+    ensure!(code == 0, "error {code}: {}", message.map_or("", StrBytes::as_str));
+    Ok(())
+}
+
+fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
+
+fn topic_name(name: &str) -> TopicName {
+    text(name).into()
 }
 
 /// Opens a connection with a time limit for each operation.
@@ -130,60 +168,16 @@ pub fn connect(address: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Parses a Metadata response of version 1, after its length field.
-pub fn read(answer: &mut impl Read) -> io::Result<Metadata> {
-    let mut metadata = Metadata::default();
-    number(answer)?; // correlation id
-    for _ in 0..number(answer)? {
-        metadata.brokers.push(number(answer)?);
-        skip_string(answer)?; // host
-        number(answer)?; // port
-        skip_string(answer)?; // rack
-    }
-    metadata.controller = number(answer)?;
-    for _ in 0..number(answer)? {
-        bytes::<2>(answer)?; // error
-        let topic = text(answer)?;
-        bytes::<1>(answer)?; // internal?
-        for _ in 0..number(answer)? {
-            bytes::<2>(answer)?; // error
-            let id = usize::try_from(number(answer)?).map_err(io::Error::other)?;
-            let leader = number(answer)?;
-            let (replicas, isr) = (numbers(answer)?, numbers(answer)?);
-            metadata.partitions.push(Partition { topic: topic.clone(), id, leader, replicas, isr });
-        }
-    }
-    metadata.brokers.sort_unstable();
-    metadata.partitions.sort_by_key(|partition| partition.id);
-    Ok(metadata)
-}
-
-fn bytes<const N: usize>(answer: &mut impl Read) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    answer.read_exact(&mut bytes).map(|()| bytes)
-}
-
-fn number(answer: &mut impl Read) -> io::Result<i32> {
-    bytes(answer).map(i32::from_be_bytes)
-}
-
-fn numbers(answer: &mut impl Read) -> io::Result<Vec<i32>> {
-    (0..number(answer)?).map(|_| number(answer)).collect()
-}
-
-/// Reads a string with a length of two bytes. Null, with the length -1, reads as empty.
-fn text(answer: &mut impl Read) -> io::Result<String> {
-    let mut text = vec![0; usize::try_from(i16::from_be_bytes(bytes(answer)?)).unwrap_or(0)];
-    answer.read_exact(&mut text).map(|()| String::from_utf8_lossy(&text).into_owned())
-}
-
-fn skip_string(answer: &mut impl Read) -> io::Result<()> {
-    text(answer).map(|_| ())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A broker that always gives this response.
+    impl Broker for &[u8] {
+        fn exchange(&self, _: &[u8]) -> Result<Vec<u8>> {
+            Ok(self.to_vec())
+        }
+    }
 
     #[test]
     fn a_complete_response_is_parsed_and_a_truncated_one_fails() {
@@ -196,9 +190,9 @@ mod tests {
         let partition = Partition { topic: "t".into(), id: 4, leader: 1, replicas: vec![1, 2], isr: vec![1] };
         let expected = Metadata { brokers: vec![1, 2], controller: 2, partitions: vec![partition] };
         assert!(!expected.all_in_sync() && expected.led_by(1) == [4]);
-        assert_eq!(read(&mut &bytes[..]).ok(), Some(expected));
+        assert_eq!(all_metadata(&&bytes[..]).ok(), Some(expected));
         for end in 0..bytes.len() {
-            assert!(read(&mut &bytes[..end]).is_err(), "{end}");
+            assert!(all_metadata(&&bytes[..end]).is_err(), "{end}");
         }
     }
 

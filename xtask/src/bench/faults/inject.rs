@@ -146,7 +146,7 @@ pub fn kill_member(trial: &mut Trial<'_>) -> Result<()> {
     let other = trial.cluster.nodes[(n + 1) % 3].address;
     member.signal(Signal::SIGKILL);
     let topic = || format!("made-{}", now());
-    let made = time_until(trial.begun, LIMIT, || Ok(wire::create_topic(other, &topic()).unwrap_or(false)))?;
+    let made = time_until(trial.begun, LIMIT, || Ok(wire::requests::create_topic(other, &topic()).unwrap_or(false)))?;
     trial.figures.extend(made.map(|made| ("fault to a new topic created, s", made.as_secs_f64())));
     let address = trial.cluster.nodes[n].address;
     wait(LIMIT, "the quorum member to be ready again", || {

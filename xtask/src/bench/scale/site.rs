@@ -150,7 +150,7 @@ impl Site<'_> {
 
     /// The metadata of all topics.
     pub fn metadata(&self) -> Result<Metadata> {
-        wire::all_metadata(address(1)).context("read the metadata")
+        wire::all_metadata(&address(1)).context("read the metadata")
     }
 
     /// Waits until the JVMs' use of the CPU no longer falls.

@@ -1,12 +1,12 @@
 //! The quorum of the KRaft controllers, as its leader describes it. A broker forwards the request to the leader.
 
-use std::io::{self, Read};
 use std::net::Ipv4Addr;
 
-use super::{bytes, number, send_request};
+use anyhow::{Context, Result};
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::messages::{ApiKey, DescribeQuorumRequest, DescribeQuorumResponse};
 
-/// A whole `DescribeQuorum` request for partition 0 of the metadata log. Version 2 (Kafka 3.9) has the directory ids.
-pub const REQUEST: &[u8] = b"\0\x37\0\x02\0\0\0\x07\0\x05bench\0\x02\x13__cluster_metadata\x02\0\0\0\0\0\0\0";
+use super::{Broker, call, ensure_no_error, topic_name};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
@@ -27,44 +27,30 @@ pub struct Voter {
 
 impl Quorum {
     /// Queries the broker at this address.
-    pub fn at(address: Ipv4Addr) -> io::Result<Self> {
-        Self::read(&mut send_request(address, REQUEST)?)
+    pub fn at(address: Ipv4Addr) -> Result<Self> {
+        Self::through(&address)
     }
 
-    /// Parses the response to [`REQUEST`], after its length field.
-    pub fn read(answer: &mut impl Read) -> io::Result<Self> {
-        bytes::<5>(answer)?; // correlation id, no tagged fields
-        no_error(answer)?;
-        bytes::<25>(answer)?; // one topic, its name, one partition, its number
-        no_error(answer)?;
-        let leader = number(answer)?;
-        number(answer)?; // leader epoch
-        let high_watermark = i64::from_be_bytes(bytes(answer)?);
-        let mut voters = Vec::new();
-        for _ in 0..length(answer)? {
-            voters.push(Voter { id: number(answer)?, directory: u128::from_be_bytes(bytes(answer)?) });
-            bytes::<25>(answer)?; // log end offset, two timestamps, no tagged fields
-        }
+    pub fn through(broker: &dyn Broker) -> Result<Self> {
+        let topic = TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
+        let topics = vec![topic.with_partitions(vec![PartitionData::default()])];
+        // Version 2 (Kafka 3.9) has the directory ids.
+        let response: DescribeQuorumResponse =
+            call(broker, ApiKey::DescribeQuorum, 2, &DescribeQuorumRequest::default().with_topics(topics))?;
+        ensure_no_error(response.error_code, response.error_message.as_ref())?;
+        let log = response.topics.first().and_then(|it| it.partitions.first()).context("the response has no log")?;
+        ensure_no_error(log.error_code, log.error_message.as_ref())?;
+        let voters = log.current_voters.iter();
+        let mut voters = Vec::from_iter(
+            voters.map(|it| Voter { id: it.replica_id.0, directory: it.replica_directory_id.as_u128() }),
+        );
         voters.sort_unstable();
-        Ok(Self { leader, high_watermark, voters })
+        Ok(Self { leader: log.leader_id.0, high_watermark: log.high_watermark, voters })
     }
 
     pub fn is_dynamic(&self) -> bool {
         self.voters.iter().all(|voter| voter.directory != 0)
     }
-}
-
-/// Reads an error code and, if that is 0, skips its message.
-fn no_error(answer: &mut impl Read) -> io::Result<()> {
-    match i16::from_be_bytes(bytes(answer)?) {
-        0 => (0..length(answer)?).try_for_each(|_| bytes::<1>(answer).map(|_| ())),
-        code => Err(io::Error::other(format!("DescribeQuorum failed with error {code}"))),
-    }
-}
-
-/// The length of a compact string or array. It is stored plus 1, and has one byte for fewer than 127 elements.
-fn length(answer: &mut impl Read) -> io::Result<u8> {
-    bytes(answer).map(|[length]| length.saturating_sub(1))
 }
 
 #[cfg(test)]
@@ -75,16 +61,16 @@ mod tests {
         let voter = |id: u8| [&[0, 0, 0, id][..], &[0; 15], &[directory * id], &[1; 24], &[0]].concat();
         let head = b"\0\0\0\x07\0\0\0\x01\x02\x13__cluster_metadata\x02\0\0\0\0\0";
         let leader = [0, 0, 0, 2, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 9];
-        [&head[..], &[error, 0], &leader, &[3], &voter(2), &voter(1)].concat()
+        [&head[..], &[error, 0], &leader, &[3], &voter(2), &voter(1), &[1, 0, 0, 1, 0]].concat()
     }
 
     #[test]
-    fn voters_have_directory_ids_only_in_a_dynamic_quorum() -> io::Result<()> {
-        let quorum = Quorum::read(&mut &response(0, 10)[..])?;
+    fn voters_have_directory_ids_only_in_a_dynamic_quorum() -> Result<()> {
+        let quorum = Quorum::through(&&response(0, 10)[..])?;
         let voters = vec![Voter { id: 1, directory: 10 }, Voter { id: 2, directory: 20 }];
         assert_eq!(quorum, Quorum { leader: 2, high_watermark: 9, voters });
-        assert!(quorum.is_dynamic() && !Quorum::read(&mut &response(0, 0)[..])?.is_dynamic());
-        assert!(Quorum::read(&mut &response(6, 10)[..]).is_err_and(|error| error.to_string().ends_with("error 6")));
+        assert!(quorum.is_dynamic() && !Quorum::through(&&response(0, 0)[..])?.is_dynamic());
+        assert!(Quorum::through(&&response(6, 10)[..]).is_err_and(|error| error.to_string().starts_with("error 6")));
         Ok(())
     }
 }
