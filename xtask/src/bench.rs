@@ -17,24 +17,18 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Subcommand;
 
-use crate::cargo::{self, cargo};
+use crate::cargo;
 use crate::cluster::secured::{self, Security};
 use crate::cluster::{Cluster, ClusterSpec, HEALTHY_LIMIT, Variant, within};
 use crate::fetch;
 use crate::files;
 use crate::load::{Load, Logins, PARTITIONS, TOPIC, Tools};
-use crate::process;
-use crate::task::{KAFKA_4, Task, sleep};
+use crate::task::{KAFKA_4, Task};
 
-/// One node with the heap sizes of the stock scripts. It has its own loopback address, so that a demo can run at the
-/// same time.
-const ONE_NODE: ClusterSpec<'_> =
-    ClusterSpec { addresses: &[Ipv4Addr::new(127, 0, 20, 1)], heaps: ("512m", "1g"), properties: &[], more: "" };
-
-/// The addresses of three nodes, also different from those of the demo.
+/// The addresses of three nodes, different from those of the demo, so that a demo can run at the same time.
 const THREE: [Ipv4Addr; 3] = [Ipv4Addr::new(127, 0, 61, 1), Ipv4Addr::new(127, 0, 61, 2), Ipv4Addr::new(127, 0, 61, 3)];
 
 /// The benchmarks restart an exited supervisor after this time, as systemd does (`RestartSec`).
@@ -47,20 +41,6 @@ pub enum Figure {
     /// Writes, reads and a catch-up between distant machines, compared with plain Kafka; or the price of the write-back
     /// (needs root)
     Load(load::Options),
-    /// Memory and CPU of the supervisor while the JVMs are ready
-    Idle {
-        /// How long to measure
-        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
-        seconds: u64,
-        /// The Java version of Kafka 2.6: 11 or 17
-        #[arg(long, default_value_t = 11, requires = "zookeeper")]
-        java: u32,
-        #[command(flatten)]
-        cluster: ClusterOptions,
-        /// Use SASL_SSL and an authorizer, with ACLs in ZooKeeper or a secured controller
-        #[arg(long)]
-        secured: bool,
-    },
     /// Kill, freeze and partition brokers, supervisors and ZooKeeper under load: write gaps, recovery times, lost
     /// records
     Faults(faults::Options),
@@ -71,10 +51,6 @@ pub enum Figure {
     Roll(roll::Options),
     /// Thousands of partitions and thirty nodes: the cost at rest, and the time of commands, a rolling restart and moves
     Scale(scale::Options),
-    /// The size of the release binary
-    Size,
-    /// Simulated events per second
-    Sim,
 }
 
 /// The options that choose a cluster. Without any, it is the one that `kafka-node init --plaintext` makes.
@@ -104,69 +80,11 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
     match figure {
         Figure::Startup(options) => startup::run(task, options),
         Figure::Load(options) => load::run(task, options),
-        Figure::Idle { seconds, java, cluster, secured } => idle(task, *seconds, *java, cluster.variant(), *secured),
         Figure::Faults(options) => faults::run(task, options),
         Figure::Stress(options) => stress::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
         Figure::Scale(options) => scale::run(task, options),
-        Figure::Size => {
-            task.print(format!("size: {}", cargo::size(&cargo::kafka_node(task, crate::package::PROFILE)?)?));
-            Ok(())
-        }
-        Figure::Sim => sim(task),
     }
-}
-
-/// Runs the first schedules of the simulation, in the build that the tests use. It prints `sim: .., R events/s`, and the
-/// name of the test may precede that on the line.
-fn sim(task: &Task) -> Result<()> {
-    task.print("sim: building the simulation and running it");
-    let mut command =
-        cargo(task, &[&["test"], &crate::suite::SIM[..], &["--", "--nocapture", "--exact", "schedules"]].concat());
-    let out = process::output(command.env("KAFKA_NODE_SIM_SCHEDULES", "200"))?;
-    let figures = out.lines().filter_map(|line| line.find("sim: ").map(|at| &line[at..]));
-    let figures: Vec<&str> = figures.filter(|text| text.contains("events/s")).collect();
-    ensure!(!figures.is_empty(), "find a line `sim: .., R events/s` in\n{out}");
-    task.print(figures.join("\n"));
-    Ok(())
-}
-
-/// Measures memory and CPU of the supervisor from `/proc` while the JVMs are ready and its probes run.
-fn idle(task: &Task, seconds: u64, java: u32, variant: Variant, secured: bool) -> Result<()> {
-    let kraft = variant.is_kraft();
-    let fetched = if kraft { fetch::release(task, KAFKA_4) } else { fetch::fetch_for(task, java) }?;
-    let binary = cargo::kafka_node(task, "release")?;
-    within(task, "idle", false, |dir| {
-        variant.write(dir)?;
-        if secured {
-            Security { addresses: ONE_NODE.addresses, kraft, observed: false }.write(task, &fetched, dir)?;
-        }
-        let mut cluster = Cluster::start(dir, &binary, &fetched, &ONE_NODE)?;
-        let pid = cluster.nodes[0].pid();
-        let watched = cluster.await_ready().and_then(|()| {
-            task.print(format!("idle: the JVMs are ready; measuring pid {pid} for {seconds} s"));
-            // Wait until the work of the startup is finished. Child processes count too, such as the JVMs that make the
-            // class data archives.
-            let warmed = cluster.run_command(0, 300, &["warm"])?;
-            ensure!(warmed.status.success(), "`kafka-node warm` exited ({}): {}", warmed.status, warmed.summary());
-            sleep(Duration::from_secs(10))?;
-            let before = process::cpu_time(pid);
-            sleep(Duration::from_secs(seconds))?;
-            Ok((
-                process::cpu_time(pid).saturating_sub(before).as_secs_f64(),
-                files::read(format!("/proc/{pid}/status"))?,
-            ))
-        });
-        let (spent, status) = cluster.stop_after(task, watched)?;
-        let memory = status.lines().filter(|line| line.starts_with("VmRSS") || line.starts_with("RssAnon"));
-        task.print(format!(
-            "idle: {}; CPU {:.1} ms in {seconds} s, {:.3} % of a core",
-            memory.collect::<Vec<_>>().join(", "),
-            1000.0 * spent,
-            100.0 * spent / Duration::from_secs(seconds).as_secs_f64(),
-        ));
-        Ok(())
-    })
 }
 
 /// The options of all benchmarks that measure three nodes under load.
@@ -277,7 +195,7 @@ mod tests {
     #[test]
     fn the_default_is_the_cluster_of_init() -> Result<()> {
         let command = Figure::augment_subcommands(clap::Command::new("bench").no_binary_name(true));
-        for name in ["idle", "faults", "stress", "roll", "scale"] {
+        for name in ["faults", "stress", "roll", "scale"] {
             for (option, expected) in [
                 (None, Variant::COMBINED),
                 (Some("--separate"), Variant::SEPARATE),

@@ -40,7 +40,7 @@ enum Command {
     Demo(demo::Options),
     /// Run format, lints, tests, packaging, some real clusters and the simulations; with --long, the other clusters
     Test(suite::Options),
-    /// Print figures: startup time compared with the stock command lines, idle cost, size, simulation speed, faults
+    /// Print figures: startup time compared with the stock command lines, load, faults, the cost at rest
     Bench {
         #[command(subcommand)]
         figure: bench::Figure,

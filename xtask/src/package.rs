@@ -31,7 +31,7 @@ use pack::Pack;
 use signing::{PUBLIC_KEY, SIGNATURE, SUMS, Secret, Signer, rehearsal};
 
 /// The profile in Cargo.toml for the binary of a package. cargo reserves the name "package".
-pub const PROFILE: &str = "dist";
+const PROFILE: &str = "dist";
 /// The example that writes the manual pages and completions.
 const PAGES: &str = "pages";
 

@@ -27,7 +27,7 @@ use job::{Finished, Job};
 use results::Counts;
 
 /// The optimised simulation. It has a build directory of its own, so it is built beside the other steps.
-pub const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
+const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
 /// The share of their schedules that the simulations run in the step `sim`.
 const SIM_PERCENT: &str = "10";
 /// The module of the program `kafka` with the long tests.
