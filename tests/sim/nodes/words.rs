@@ -17,8 +17,8 @@ use super::world::World;
 pub struct Truth {
     /// All brokers served, and all replicas were in sync.
     sound: Time,
-    /// By node: its broker had a session.
-    registered: BTreeMap<usize, Time>,
+    /// By node: its broker had a session. That may last for less than a second, so the broker notes its start.
+    pub registered: BTreeMap<usize, Time>,
     /// A node was not healthy, or a supervisor was hindered.
     troubled: Time,
     braked: Time,
@@ -26,6 +26,8 @@ pub struct Truth {
     instances: u32,
     /// By node: its broker did not serve.
     idle: BTreeMap<usize, Time>,
+    /// By node: it was cut off, and had no broker that lists the others. It can only say that they do not respond.
+    blind: BTreeMap<usize, Time>,
     /// By code: a node found that shortage.
     short: BTreeMap<Code, Time>,
 }
@@ -40,7 +42,7 @@ impl World {
             return Ok(());
         }
         for (view, said) in self.views(node) {
-            self.judge_words(&format!("{view} on node{}", node + 1), &said)?;
+            self.judge_words(node, &format!("{view} on node{}", node + 1), &said)?;
         }
         Ok(())
     }
@@ -88,12 +90,14 @@ impl World {
             && (0..self.cluster.voters).all(|voter| matches!(self.member_answer(voter), QuorumAnswer::Serving(_)))
             && self.all().all(|node| self.works(node) && is_supervised(node) && !is_hindered(node));
         let idle = Vec::from_iter(self.all().filter(|node| !serves(*node) || !self.works(*node)));
+        let blind = Vec::from_iter(self.all().filter(|node| self.is_cut_off(*node) && !serves(*node)));
         let short = Vec::from_iter(self.all().flat_map(|node| self.shortages(node)).map(|it| (it.code, now)));
         let is_braked = Brake::of(self.quotas.values()) != Brake::Off;
 
         let truth = &mut self.truth;
         truth.instances = instances;
         truth.idle.extend(idle.into_iter().map(|node| (node, now)));
+        truth.blind.extend(blind.into_iter().map(|node| (node, now)));
         truth.registered.extend(registered.into_iter().map(|node| (node, now)));
         truth.short.extend(short);
         let times =
@@ -101,13 +105,14 @@ impl World {
         times.into_iter().filter(|(_, is_so)| *is_so).for_each(|(time, _)| *time = now);
     }
 
-    fn judge_words(&self, view: &str, said: &Assessment) -> Result<(), Broken> {
+    fn judge_words(&self, viewer: usize, view: &str, said: &Assessment) -> Result<(), Broken> {
         let (truth, now) = (&self.truth, self.now);
         hold!(no_view_says_healthy_once_a_fault_has_lasted(view, said, now - truth.sound.max(self.quorum.elected)));
         let gone_since = self.all().map(|node| truth.registered.get(&node).copied().unwrap_or(0)).min().unwrap_or(now);
         hold!(every_view_shows_a_broker_that_has_gone(view, said, now - gone_since.max(self.quorum.elected)));
         for (node, verdict) in said.nodes.iter().enumerate() {
-            hold!(no_view_says_down_of_a_node_that_runs(view, verdict, now - truth.idle.get(&node).unwrap_or(&0)));
+            let since = truth.idle.get(&node).max(truth.blind.get(&viewer)).unwrap_or(&0);
+            hold!(no_view_says_down_of_a_node_that_runs(view, verdict, now - since));
         }
         let slow_disk = truth.short.get(&Code::DiskSlow).copied().unwrap_or(0);
         for warning in said.warnings.iter().filter(|it| it.level > Level::Note) {

@@ -262,6 +262,7 @@ impl World {
         let is_kraft = self.cluster.kind.is_kraft();
         let has_eligible = self.has_eligible();
         self.log(node, || "serves".into());
+        self.truth.registered.insert(node, self.now);
         self.hosts[node].heartbeat = self.now;
         self.change(|image| {
             image.sessions[node] = Some(session);
