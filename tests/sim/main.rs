@@ -54,7 +54,7 @@
 //! - Maintenance schedules have three or five nodes with ZooKeeper, and no hung JVMs. The other schedules have no
 //!   topics, no safety check before a stop, and no replies to the probes of other machines.
 //! - No disk has records, a size or a speed, and only the supervisor of each node runs. `nodes` has a world with all that.
-//! - The quorum is static; `voters.rs` has a small world with a dynamic one.
+//! - The quorum is static; `nodes` has a dynamic one too.
 //! - If no supervisor saw a run ready, and the run then hangs forever, the supervisor never restarts it, because it may
 //!   recover. The world ends such hangs when the faults are over.
 //! - In KRaft mode, no supervisor sees a broker vanish together with its machine, no other broker removes a broker from
@@ -97,7 +97,6 @@ mod store;
 mod supervisors;
 mod topics;
 mod upgrade;
-mod voters;
 mod watchdog;
 mod world;
 

@@ -88,7 +88,7 @@ impl World {
             Probe::Safety { .. } => unreachable!("only maintenance asks the safety check"),
             Probe::Renew { .. } => unreachable!("only `nodes` has a write-back"),
             Probe::Takeover { .. } => unreachable!("only `sites` has reports of fetches"),
-            Probe::Vote { .. } => unreachable!("only `voters` has a dynamic quorum"),
+            Probe::Vote { .. } => unreachable!("only `nodes` has a dynamic quorum"),
             Probe::Others { .. } | Probe::DiskTrial { .. } => unreachable!("only `sick` reports slow disks"),
             Probe::Failover { ask } => Event::Failover { ask, outcome: self.failover(node) },
             Probe::Disks => {

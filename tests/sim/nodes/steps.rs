@@ -72,7 +72,7 @@ impl World {
         Ok(Ending::Healthy)
     }
 
-    fn take(&mut self, step: Step) -> Result<Ending, Broken> {
+    pub fn take(&mut self, step: Step) -> Result<Ending, Broken> {
         match step {
             Step::Pass(duration) => self.pass(duration)?,
             Step::Heal => return self.heal(),

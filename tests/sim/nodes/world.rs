@@ -25,6 +25,7 @@ use super::kafka::metadata::Version;
 use super::kafka::producers::{Clients, Outlet};
 use super::kafka::quorum::{Member, Obstacle, Quorum};
 use super::kafka::quotas::QuotaStore;
+use super::kafka::voters::{Vote, Voters};
 use super::program::documents::{Documents, StoredPresence};
 use super::program::guard::{Decisions, Guard, REAL};
 use super::program::process::Process;
@@ -124,6 +125,9 @@ pub enum Task {
     KillSupervisor,
     /// A JVM without a broker ends after SIGTERM.
     Exit(RunId),
+    Vote(Vote),
+    /// The request to replace the first directory id by the second one takes effect, even if its sender has died.
+    ChangeVoter(Option<u64>, Option<u64>),
 }
 
 /// What happened in a schedule.
@@ -166,6 +170,8 @@ pub struct World {
     pub rng: Rng,
     pub hosts: Vec<Host>,
     pub quorum: Quorum,
+    /// Without it, a voter is replaced in one step.
+    pub voters: Option<Voters>,
     /// The last version that the cluster's quorum has committed. It stays as it is once the metadata is lost.
     pub latest: Option<Rc<Version>>,
     pub ledgers: Vec<Ledger>,
@@ -258,6 +264,7 @@ impl World {
             now: 0,
             rng: Rng::new(!seed),
             quorum: Quorum::default(),
+            voters: None,
             latest: None,
             ledgers: Vec::new(),
             outlets: Vec::new(),
@@ -294,12 +301,16 @@ impl World {
             while let Some(entry) = self.tasks.first_entry().filter(|entry| entry.key().0 <= self.now) {
                 match entry.remove() {
                     (node, _, Task::Exit(run)) => self.exit(node, run),
+                    (node, instance, Task::ChangeVoter(old, new)) => {
+                        self.change_voter(node, old, new, self.hosts[node].instance != instance);
+                    }
                     (node, instance, _) if self.hosts[node].instance != instance || self.hosts[node].is_dead => {}
                     (node, _, Task::Deliver(input)) => self.step(node, input)?,
                     (node, _, Task::Tick) => self.tick_node(node)?,
                     (node, _, Task::Sample(jvms)) => self.sample(node, &jvms, true),
                     (node, _, Task::Start) => self.start(node)?,
                     (node, _, Task::KillSupervisor) => self.kill_supervisor(node),
+                    (node, _, Task::Vote(vote)) => self.vote(node, vote)?,
                 }
             }
         }
@@ -309,6 +320,7 @@ impl World {
     fn tick(&mut self) -> Result<(), Broken> {
         self.adjust_disks();
         self.tick_quorum()?;
+        self.tick_voters();
         self.tick_brokers()?;
         self.replicate()?;
         self.begin_writer_rounds();

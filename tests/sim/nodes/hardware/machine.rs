@@ -41,6 +41,8 @@ pub struct MemberDirectory {
 pub struct StateDirectory {
     pub runs: Vec<FoundRun>,
     pub has_run_member: bool,
+    /// Written before the request that removes the voter of a former disk.
+    pub has_begun_replacement: bool,
     /// When the supervisor last marked the log directories.
     pub marked: Time,
     /// The partitions of which the broker had records.

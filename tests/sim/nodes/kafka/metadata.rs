@@ -27,8 +27,8 @@ pub struct Image {
     pub registrations: Sessions,
     /// With ZooKeeper, the session of the broker that is the controller.
     pub controller: Option<SessionId>,
-    /// The directory id of each voter of a dynamic quorum.
-    pub voters: Vec<u64>,
+    /// The directory id of each voter of a dynamic quorum, by node; `None` if it was removed.
+    pub voters: Vec<Option<u64>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

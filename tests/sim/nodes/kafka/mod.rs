@@ -8,3 +8,4 @@ pub mod quorum;
 pub mod quotas;
 mod replication;
 mod retention;
+pub mod voters;

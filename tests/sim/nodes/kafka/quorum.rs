@@ -108,11 +108,13 @@ impl World {
 
     /// Whether the member on `node` has a vote, according to `image`.
     pub fn votes(&self, node: usize, image: Option<&Image>) -> bool {
-        !self.cluster.kind.is_dynamic || image.is_some_and(|it| it.voters[node] == self.hosts[node].machine.member.id)
+        !self.cluster.kind.is_dynamic
+            || image.is_some_and(|it| it.voters[node] == Some(self.hosts[node].machine.member.id))
     }
 
     pub fn members(&self) -> impl Iterator<Item = usize> {
-        (0..self.cluster.voters).filter(|node| !self.hosts[*node].is_left_out)
+        let is_removed = |node: usize| self.image().is_some_and(|image| image.voters.get(node) == Some(&None));
+        (0..self.cluster.voters).filter(move |node| !self.hosts[*node].is_left_out && !is_removed(*node))
     }
 
     pub fn is_majority(&self, is_counted: impl Fn(usize) -> bool) -> bool {
@@ -120,7 +122,7 @@ impl World {
     }
 
     pub fn member_answer(&self, node: usize) -> QuorumAnswer {
-        match self.quorum.leader {
+        match self.apparent_leader() {
             _ if self.is_combined(node) && self.is_frozen(node) => QuorumAnswer::TimedOut,
             _ if !self.member_works(node) => QuorumAnswer::Refused,
             _ if self.is_cut_off(node) => QuorumAnswer::NotServing,

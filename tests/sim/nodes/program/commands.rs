@@ -112,7 +112,7 @@ impl World {
             end: newest.map(|log| log.last.end),
             member_end: self.member_log(node).map(|log| log.last.end),
             directory: Some(self.hosts[node].machine.member.id.to_string()),
-            voters: voters.map(|(voter, id)| (broker_id(voter).0, id.to_string())).collect(),
+            voters: voters.filter_map(|(voter, id)| Some((broker_id(voter).0, id.as_ref()?.to_string()))).collect(),
         };
         (metadata, newest.cloned())
     }
@@ -132,7 +132,7 @@ impl World {
         let kind = self.cluster.kind;
         let mut image = seed.last.image.clone();
         if kind.is_dynamic {
-            image.voters[node] = self.hosts[node].machine.member.id;
+            image.voters[node] = Some(self.hosts[node].machine.member.id);
         }
         if kind.is_dynamic || !kind.is_kraft() {
             self.all().for_each(|other| self.hosts[other].is_left_out = other != node);

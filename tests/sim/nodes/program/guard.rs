@@ -3,13 +3,17 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use kafka_node_core::model::{BrokerId, PreflightOutcome, Role, Voter, WaitReason};
+use kafka_node_core::membership::voters::step::{Step, next_step};
+use kafka_node_core::model::controllers::QuorumSeen;
+use kafka_node_core::model::{BrokerId, DirectoryId, PreflightOutcome, Role, Voter, WaitReason};
+use kafka_node_core::node::Input;
 use kafka_node_core::recover::election::{Choice, Leaderless};
 use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
 use kafka_node_core::start_guard::evidence::{Known, Survey};
 use kafka_node_core::start_guard::members::{Claim, EmptyStart, Seed, Witness, seed, start_among};
 use kafka_node_core::start_guard::memory::{Candidate, Hold, Memory, Permit, Verdict};
 use kafka_node_core::start_guard::start::{ClusterView, Danger, Start, StartFacts, Suspicion, decide};
+use kafka_node_core::supervisor::{Action, Policy};
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
@@ -24,9 +28,21 @@ pub struct Decisions {
     pub start: fn(&StartFacts) -> Start,
     pub contradicts: fn(&Witness, Seed) -> bool,
     pub choose: fn(&Leaderless, &BTreeSet<BrokerId>) -> Choice,
+    pub next_step: fn(&QuorumSeen, i32, DirectoryId, bool) -> Step,
+    pub change_policy: fn(&mut Policy),
+    pub drop_input: fn(&Input) -> bool,
+    pub drop_action: fn(&Action) -> bool,
 }
 
-pub const REAL: Decisions = Decisions { start: decide, contradicts: Witness::contradicts, choose: Leaderless::choose };
+pub const REAL: Decisions = Decisions {
+    start: decide,
+    contradicts: Witness::contradicts,
+    choose: Leaderless::choose,
+    next_step,
+    change_policy: |_| {},
+    drop_input: |_| false,
+    drop_action: |_| false,
+};
 
 /// What a supervisor keeps in memory between two checks.
 #[derive(Default)]
@@ -255,7 +271,7 @@ impl World {
     fn announce_new_cluster(&mut self, node: usize) {
         self.log(node, || "forms a new quorum".into());
         if self.cluster.kind.is_dynamic {
-            let voters = self.hosts[..self.cluster.voters].iter().map(|it| it.machine.member.id).collect();
+            let voters = self.hosts[..self.cluster.voters].iter().map(|it| Some(it.machine.member.id)).collect();
             let first = MetadataLog::first(Image { voters, ..Image::default() }, 0, self.now);
             self.hosts[node].machine.member.metadata = Some(first);
         }

@@ -73,8 +73,12 @@ impl World {
                 Event::InSync { run, outcome: InSyncOutcome::Seen(self.count_partitions(node)) }
             }
             Probe::Progress { role, run } => Event::Progress { role, run, progress: self.progress(node, role) },
+            Probe::Vote { ask, replace } if self.voters.is_some() => {
+                self.begin_vote(node, ask, replace, delay)?;
+                return Ok(None);
+            }
             Probe::Vote { ask, replace } if has_quorum => {
-                let id = self.hosts[node].machine.member.id;
+                let id = Some(self.hosts[node].machine.member.id);
                 if replace {
                     self.change(|image| image.voters[node] = id);
                 }

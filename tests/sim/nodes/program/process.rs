@@ -60,6 +60,7 @@ impl World {
         let mut policy = Policy::from_config(&host.config, RunId(u64::from(host.instance) << 32));
         self.reporting.iter().for_each(|action| policy.modes.set_to_report(*action));
         policy.renews_for = self.renews_for(node);
+        (self.decisions.change_policy)(&mut policy);
         let past = self.past(node);
         self.counts.adopted_voters += u64::from(past.runs_only_voter);
         self.log(node, || "== a supervisor starts".into());
@@ -150,6 +151,9 @@ impl World {
     pub fn step(&mut self, node: usize, input: Input) -> Result<(), Broken> {
         let since_1970 = self.since_1970(node);
         let Some(process) = &mut self.hosts[node].process else { return Ok(()) };
+        if (self.decisions.drop_input)(&input) {
+            return Ok(());
+        }
         let is_timeout = matches!(input, Input::Timeout);
         process.node.handle(Now { moment: process.moment(self.now), since_1970 }, input);
         let voter = process.node.supervisor().voter_only();
@@ -168,6 +172,7 @@ impl World {
         let mut has_news = false;
         while let Some(output) = self.next_output(node, instance) {
             match output {
+                Output::Action(action) if (self.decisions.drop_action)(&action) => {}
                 Output::Action(action) => {
                     hold!(the_broker_of_a_voter_only_run_is_never_probed_or_ready(voter, &action));
                     has_news |= matches!(action, Action::Announce(_));
@@ -255,6 +260,7 @@ impl World {
                     Intervention::Fence | Intervention::TakeOut | Intervention::GoBack(_) => {}
                 }
             }
+            Action::ForgetReplacement => self.hosts[node].machine.state.has_begun_replacement = false,
             Action::ReleaseToken => self.documents.release_token(node),
             Action::ResignController => self.resign_controller(node),
             Action::Reboot => self.begin_reboot(node),
@@ -273,7 +279,6 @@ impl World {
             | Action::EndEpoch
             | Action::AnswerAsZooKeeper { .. }
             | Action::UseSettings { .. }
-            | Action::ForgetReplacement
             | Action::SyncSnapshots
             | Action::AnswerReboot(_)
             | Action::OrderClusterStop
@@ -310,7 +315,7 @@ impl World {
         self.end_run(node, run, ExitStatus::Code(143));
     }
 
-    fn end_run(&mut self, node: usize, run: RunId, status: ExitStatus) {
+    pub fn end_run(&mut self, node: usize, run: RunId, status: ExitStatus) {
         if !self.runs(node, run) {
             return;
         }

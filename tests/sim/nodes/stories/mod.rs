@@ -10,3 +10,4 @@ mod power_cuts;
 mod quota_changes;
 mod slow_disks;
 mod voter_only;
+mod voters;
