@@ -1,8 +1,8 @@
 //! The guards: the only findings that hold back the start of a service (ADR 1).
 //!
-//! A guard needs proof that the start would lose data or cannot succeed; anything less is a warning. It holds back one
-//! service, the supervisor looks again every second, and an operator can override it. `docs/reference/codes.md` has the
-//! table of this file.
+//! A guard needs proof that the start would lose data, run with a known password, or cannot succeed; anything less is a
+//! warning. It holds back one service, the supervisor looks again every second, and an operator can override it.
+//! `docs/reference/codes.md` has the table of this file.
 
 use std::path::Path;
 
@@ -15,6 +15,7 @@ use super::{Finding, Weight};
 pub enum Proof {
     CannotStart(&'static str),
     LosesData(&'static str),
+    OpensAccess(&'static str),
 }
 
 /// How an operator starts the service although the cause remains.
@@ -54,6 +55,9 @@ guards! {
     SecretUnreadable: "secret-unreadable", Wait,
         CannotStart("a property of the service has no value without its file"),
         By("remove the property or write its value into the configuration, and reload");
+    ReferenceUnresolved: "reference-unresolved", Wait,
+        OpensAccess("the variable, file or key of a secret is not there, so Kafka would use the text of the reference, or exit"),
+        Ignore;
     ProgramsGone: "programs-gone", Refuse,
         CannotStart("the JVM's Java or jars are gone, and other jars would change its release"),
         By("`systemctl reload kafka-node` accepts another release");
@@ -199,7 +203,7 @@ impl Finding {
 }
 
 /// Turns the findings of the `ignored` guards into warnings.
-pub(super) fn ignore(ignored: &[Guard], findings: &mut [Finding]) {
+pub(crate) fn ignore(ignored: &[Guard], findings: &mut [Finding]) {
     for finding in findings {
         let Some(file) = finding.guard().filter(|it| ignored.contains(it)).and_then(Guard::ignore_file) else {
             continue;

@@ -1,25 +1,23 @@
 //! Whether the service can write the files that the operator's log4j file and JVM options name. A JVM that cannot runs
 //! on, and logs nowhere.
 //!
-//! Effects: reads the log4j files and the unit; tests rights, as root through `runuser`.
+//! Effects: reads the log4j files and the unit; tests rights, as root through `account`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use nix::unistd::{AccessFlags, access};
 
 use crate::machine::host::HostRoot;
-use crate::machine::programs::{Programs, SystemPrograms};
 use crate::plan::{Plan, ServiceSpec};
 
+use super::account::Account;
 use super::used_paths::used_paths;
 use super::{Finding, Weight, sandbox, surroundings};
 
-const LIMIT: Duration = Duration::from_secs(3);
 /// How many references one path may contain, also within other references.
 const MOST_REFERENCES: usize = 16;
 
@@ -43,6 +41,7 @@ pub(crate) fn findings(plan: &Plan, user: Option<&str>, except: &[PathBuf], weig
     let of_log4j = BTreeSet::from_iter(appenders.iter().filter_map(|file| existing(file.parent()?)));
     let unit = surroundings::unit_of(&HostRoot::machine(), &plan.config);
     let name = user.unwrap_or(&plan.facts.user);
+    let account = user.map(|user| Account::of(user, &unit));
     let problem = |path: PathBuf| {
         // The paths of options have a finding of their own for this.
         let remedy = match sandbox::against_writing(&unit, &path).filter(|_| of_log4j.contains(&path)) {
@@ -50,7 +49,9 @@ pub(crate) fn findings(plan: &Plan, user: Option<&str>, except: &[PathBuf], weig
                 "the unit has {setting}: log below /var/log, or run systemctl edit kafka-node, and add ReadWriteDirectories={} to [Service]",
                 path.display()
             ),
-            None if except.iter().any(|directory| path.starts_with(directory)) || !is_closed(&path, user) => {
+            None if except.iter().any(|directory| path.starts_with(directory))
+                || !is_closed(&path, account.as_ref()) =>
+            {
                 return None;
             }
             None => format!("give them a directory of their own, and run: chown -R {name} DIRECTORY"),
@@ -68,11 +69,8 @@ pub(crate) fn findings(plan: &Plan, user: Option<&str>, except: &[PathBuf], weig
     closed.into_iter().map(finding).collect()
 }
 
-fn is_closed(path: &Path, user: Option<&str>) -> bool {
-    let Some(user) = user else { return access(path, AccessFlags::W_OK).is_err() };
-    let tested = SystemPrograms(LIMIT).run(&["runuser", "-u", user, "--", "test", "-w", &path.display().to_string()]);
-    // A failure of runuser itself has a message, and proves nothing.
-    tested.is_ok_and(|answer| answer.code == Some(1) && answer.err.is_empty())
+fn is_closed(path: &Path, account: Option<&Account>) -> bool {
+    account.map_or_else(|| access(path, AccessFlags::W_OK).is_err(), |account| account.cannot_write(path))
 }
 
 /// The files of the appenders in a configuration of log4j 1 or 2, or of logback, in any of their formats. A path with a
@@ -111,8 +109,26 @@ fn named_files(text: &str, service: &ServiceSpec) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::host::facts_with;
     use crate::model::{Role, Roles};
-    use crate::plan::Reasoned;
+    use crate::plan::{Java, KafkaInstall, Reasoned, make};
+
+    #[test]
+    fn a_log_that_the_service_cannot_write_is_found() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log4j = dir.path().join("log4j.properties");
+        let text = format!("[[node]]\nname = 'a'\nid = 1\n[kafka]\nlog4j = '{}'\n", log4j.display());
+        let config = crate::config::read(&[("f".to_owned(), text)], Some("a"), &[]).expect("valid");
+        let java = Java { home: "/".into(), version: "11".into(), major: 11, found: String::new() };
+        let plan = make(config, facts_with(&HostRoot::machine(), java, KafkaInstall::default()).expect("facts"));
+        let codes = |directory: &Path| {
+            fs::write(&log4j, format!("log4j.appender.a.File={}/a.log", directory.display())).expect("written");
+            Vec::from_iter(findings(&plan, None, &[], Weight::Warn).iter().map(|it| it.code))
+        };
+        assert!(codes(dir.path()).is_empty());
+        // Not even root can write there.
+        assert_eq!(codes(Path::new("/proc/sys/kernel")), ["log-unwritable"]);
+    }
 
     #[test]
     fn the_files_of_appenders_are_found_in_every_format() {

@@ -5,6 +5,7 @@
 //! and an unknown fact is noted. [`judge`] is for the start of a service; [`judge_survey`] is for `kafka-node check`.
 //! `start_facts` and `surroundings` read the machine for them; the files that judge have no effects.
 
+pub(crate) mod account;
 pub(crate) mod credentials;
 mod data;
 pub(crate) mod data_files;
@@ -50,6 +51,7 @@ pub(crate) use data::{
     with_duplicates,
 };
 pub use facts::*;
+pub(crate) use guard::ignore;
 pub use guard::{Guard, Hold, Override, Proof, name_overrides};
 pub(crate) use identity::{identity_file, is_blank};
 pub(crate) use native::{native_libraries, tmpdir_option};

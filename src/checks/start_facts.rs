@@ -254,7 +254,7 @@ fn is_free_in_ipv4(own: &[(String, OwnAddress)], port: u16) -> bool {
 }
 
 /// The guards that an operator has overridden with a file.
-fn ignored(config: &Config) -> Vec<Guard> {
+pub(crate) fn ignored(config: &Config) -> Vec<Guard> {
     let is_ignored = |guard: &Guard| guard.ignore_file().is_some_and(|it| config.paths.runtime_dir.join(it).exists());
     Guard::ALL.iter().copied().filter(is_ignored).collect()
 }

@@ -1,14 +1,14 @@
 //! `kafka-node check`: whether this node can start. Prints all findings of `diagnosis::node` at once, each with what
 //! to do, and changes nothing.
 //!
-//! Effects: through `diagnosis::node`, reads the machine and asks the cluster; stdout.
+//! Effects: through `diagnosis::node` and `takeover`, reads the machine and asks the cluster; stdout.
 
 use serde_json::json;
 
-use crate::checks::{Finding, Weight};
+use crate::checks::{Finding, Weight, sorted};
 use crate::config::Config;
-use crate::diagnosis;
 use crate::model::Priority;
+use crate::{diagnosis, takeover};
 
 use super::Exit;
 use super::common::{print, print_or_log};
@@ -16,7 +16,9 @@ use super::display::colour::Colours;
 
 pub(super) fn check(config: Config, json: bool) -> Exit {
     let node = config.this_node().name.to_string();
-    let findings = diagnosis::node::findings(config);
+    let access = diagnosis::node::access();
+    let old_units = takeover::switch::of_check(&config, &access.root, &mut *(access.programs)());
+    let findings = sorted([old_units, diagnosis::node::findings(config)].concat());
     if json {
         print(&as_json(&node, &findings));
     } else {

@@ -27,8 +27,7 @@ use super::status::StatusArgs;
 use super::why::warning_of;
 use super::{Exit, SourceArgs, cluster_resources, reload_running};
 
-const NO_CLUSTER_HELP: &str =
-    "\n  help: to start a node: systemctl start kafka-node; if it runs already: kafka-node why";
+const NO_CLUSTER_HELP: &str = "\n  help: to start a node: systemctl start kafka-node; during a takeover: kafka-node takeover; if it runs already: kafka-node why";
 const NO_PLAIN_CLUSTER_HELP: &str = "\n  help: check the services of Kafka, and the addresses in the configuration";
 /// The first columns of the table need no supervisor.
 const PLAIN_COLUMNS: usize = 5;

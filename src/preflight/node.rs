@@ -13,6 +13,7 @@ use crate::machine::installed::successor_runs;
 use crate::model::Role;
 use crate::security::providers;
 
+use super::Occasion;
 use super::case::{Case, Jvms};
 
 const UNREADABLE: &str = Guard::SecretUnreadable.code();
@@ -45,14 +46,20 @@ pub(super) fn secret_files(case: &Case<'_>) -> Vec<Finding> {
     Vec::from_iter(files.find_map(|file| Some(Finding::new(weight, UNREADABLE, file.problem.clone()?, ""))))
 }
 
-/// Kafka takes a reference that its provider cannot resolve as plain text, also as a password.
+/// Kafka takes a reference that its provider cannot resolve as plain text, also as a password. A reload and an upgrade
+/// are refused only for what would hold back the next start.
 pub(super) fn references(case: &Case<'_>) -> Vec<Finding> {
     let (reads_files, reads_credentials) = (case.reads_like_the_service(), case.examiner.is_in_service);
+    let needs_proof = matches!(case.occasion, Occasion::Reload | Occasion::RollReload | Occasion::Upgrade);
     case.on_disks(move |plan| {
         let may_read = |file: &Path| reads_files && (reads_credentials || !file.starts_with("/run/credentials"));
-        let services = plan.services.iter().filter(|service| service.role() != Role::ZooKeeper);
-        let broken = services.flat_map(|service| providers::broken(service, &may_read));
-        broken.map(|(text, remedy)| Finding::new(Refuse, "reference-unresolved", text, remedy)).collect()
+        let broken = plan.services.iter().flat_map(|service| providers::broken(service, &may_read));
+        let is_ignored = start_facts::ignored(&plan.config).contains(&Guard::ReferenceUnresolved);
+        let weighed = |finding: Finding| {
+            let is_warning = is_ignored || needs_proof && finding.guard().is_none();
+            Finding::new(if is_warning { Warn } else { Refuse }, finding.code, finding.text, finding.remedy)
+        };
+        broken.map(|it| weighed(it.finding)).collect()
     })
 }
 

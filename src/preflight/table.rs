@@ -48,7 +48,8 @@ pub(super) const TABLE: &[Row] = &[
     then(node::installed_program,  &[                        HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
     then(paths::own_directories,   &[       Check, Takeover, HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
     then(paths::log_files,         &[       Check,                                                  Apply]),
-    then(node::references,         &[       Check, Takeover,                               Restart, Apply]),
+    // For a start this is a guard (`runtime::before_start`), because a file may still arrive.
+    then(node::references,         &[       Check, Takeover,           Reload, RollReload, Restart, Apply,                    Upgrade]),
     then(machine::only_copy,       &[       Check,                                         Restart]),
     // `check` and a takeover show all findings of a start (`diagnosis`), and not only those that a change adds.
     then(machine::new_obstacles,   &[                                  Reload, RollReload, Restart, Apply, Leave, LaterPhase]),

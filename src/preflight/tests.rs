@@ -56,6 +56,27 @@ fn an_early_refusal_ends_the_examination_unless_an_operator_wants_all_findings()
     assert_eq!(codes(&[first(warns, &ALL), then(refuses, &ALL)], Reload), ["refused", "warned"]);
 }
 
+#[test]
+fn a_reference_to_an_unset_variable_refuses_a_reload_only_in_a_secret() {
+    let weights = |key: &str, occasion: Occasion| {
+        let text = format!(
+            "[[node]]\nname = 'a'\nid = 1\n[kafka.properties]\n'config.providers' = 'env'\n'{key}' = '${{env:UNSET}}'\n\
+             'config.providers.env.class' = 'org.apache.kafka.common.config.provider.EnvVarConfigProvider'\n"
+        );
+        let config = crate::config::read(&[("f".to_owned(), text)], Some("a"), &[]).expect("valid");
+        let java = Java { home: "/".into(), version: "11".into(), major: 11, found: String::new() };
+        let facts = host::facts_with(&HostRoot::machine(), java, KafkaInstall::default()).expect("facts");
+        let plan = plan::make(config, facts);
+        let found = node::references(&Case::new(&plan, &plan, occasion, &Examiner::outside(SILENT)));
+        Vec::from_iter(found.iter().filter(|it| it.code == "reference-unresolved").map(|it| it.weight))
+    };
+    for occasion in [Reload, RollReload, Upgrade] {
+        assert_eq!(weights("my.password", occasion), [Weight::Refuse]);
+        assert_eq!(weights("my.name", occasion), [Weight::Warn]);
+    }
+    assert_eq!(weights("my.name", Apply), [Weight::Refuse]);
+}
+
 /// Each pair is an occasion and one that must foresee its refusals.
 #[test]
 fn no_occasion_is_refused_for_a_check_that_the_command_before_it_has_left_out() {

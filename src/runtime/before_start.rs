@@ -1,21 +1,26 @@
 //! Answers [`Probe::Preflight`](crate::supervisor::Probe): first the machine, then whether the start could lose data of
 //! the cluster. `probes` runs it on a thread.
 //!
-//! Effects: through `checks::start_facts`, `jvm::renewal`, `start_guard::guard` and `cluster::watch`, reads the machine
-//! and asks the cluster. Through `space::rescue`, sets the brake. Through `write_back::last_run`, notes a power cut.
+//! Effects: through `checks::start_facts`, `security::providers`, `jvm::renewal`, `start_guard::guard` and
+//! `cluster::watch`, reads the machine and asks the cluster. Through `space::rescue`, sets the brake. Through
+//! `write_back::last_run`, notes a power cut.
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::checks::{self, Finding, start_facts};
 use crate::cluster::preconditions::empty_member::{Admission, EmptyMember, Format};
 use crate::cluster::preconditions::removed_directories;
 use crate::jvm::{renewal, started};
 use crate::logs::entries::Journal;
+use crate::machine::background::spawn;
+use crate::machine::deadline::Deadline;
 use crate::membership::had_replicas;
 use crate::membership::voters::directory;
 use crate::model::{PreflightOutcome, Priority, Role, WaitReason};
-use crate::plan::Plan;
+use crate::plan::{Plan, ServiceSpec};
+use crate::security::providers::{self, Broken, Lack};
 use crate::space::rescue::RescueGuard;
 use crate::start_guard::guard::{Permit, StartGuard, Verdict};
 use crate::start_guard::survey::Site;
@@ -23,6 +28,9 @@ use crate::supervisor::Event;
 use crate::write_back::{last_run, standing};
 
 use super::child::{ask_in_child, brake_in_child, inquire_in_child};
+
+/// Time limit for the files of config providers.
+const REFERENCES_LIMIT: Duration = Duration::from_secs(2);
 
 /// One check.
 pub(super) struct Preflight {
@@ -48,6 +56,8 @@ struct Machine {
     findings: Vec<Finding>,
     /// The log directories that the broker will do without.
     failed: Vec<PathBuf>,
+    /// A secret is in a file that has not arrived yet.
+    awaits_file: bool,
 }
 
 impl Preflight {
@@ -58,7 +68,7 @@ impl Preflight {
         let own_ports = [guards.member.port(), guards.broker.port()];
         let kept = removed_directories::with_kept(&self.plan, &last);
         let plan = kept.as_ref().unwrap_or(&self.plan);
-        let Machine { mut findings, failed } = of_machine(plan, role, own_ports);
+        let Machine { mut findings, failed, awaits_file } = of_machine(plan, role, own_ports);
         findings.extend(self.programs_gone(&self.plan));
         let site = Site::of(plan, &failed, had_replicas::directories(&plan.config.paths.state_dir, &last));
         // The JVM has the controller's port itself. The machine counts again before its next start.
@@ -81,7 +91,7 @@ impl Preflight {
             checks::outcome(&machine.findings) == PreflightOutcome::Passed && self.programs_gone(plan).is_none()
         };
         // A late secret says nothing about the settings.
-        let is_late = checks::unread_secret(&self.plan, role).is_some();
+        let is_late = awaits_file || checks::unread_secret(&self.plan, role).is_some();
         // A slow disk or name server may have answered by the second look.
         if !is_late && self.former.as_ref().is_some_and(passes) && !passes(&self.plan) {
             return Event::BlockedBySettings { role, reasons };
@@ -172,9 +182,21 @@ fn of_machine(plan: &Plan, role: Role, own_ports: [Option<u16>; 2]) -> Machine {
     facts.listeners.retain(|listener| !own_ports.contains(&Some(listener.port)));
     let mut findings = checks::judge(plan, role, &facts);
     findings.extend(checks::unread_secret(plan, role));
+    let broken = broken_references(plan, role);
+    let awaits_file = broken.iter().any(|it| it.lack == Lack::File && it.finding.guard().is_some());
+    let mut references = Vec::from_iter(broken.into_iter().map(|it| it.finding));
+    checks::ignore(&facts.ignored, &mut references);
+    findings.extend(references);
     checks::name_overrides(&plan.config.paths.runtime_dir, &mut findings);
     let failed = if role == Role::Kafka { checks::failed_directories(plan, &facts.directories) } else { Vec::new() };
-    Machine { findings, failed: failed.into_iter().map(|(path, _)| path).collect() }
+    Machine { findings, failed: failed.into_iter().map(|(path, _)| path).collect(), awaits_file }
+}
+
+/// A file that does not respond proves nothing. Blocks.
+fn broken_references(plan: &Plan, role: Role) -> Vec<Broken> {
+    let has_references = |service: &&ServiceSpec| service.files.first().is_some_and(|file| file.text.contains("${"));
+    let Some(service) = plan.service(role).filter(has_references).cloned() else { return Vec::new() };
+    spawn(move || providers::broken(&service, &|_| true)).wait(Deadline::after(REFERENCES_LIMIT)).unwrap_or_default()
 }
 
 /// Logs the findings in spite of which a service starts. A disk that is only filling up is a matter for the metrics.

@@ -7,12 +7,14 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::checks::{Finding, Guard, Weight};
 use crate::config::{Config, Property, is_secret, pairs, unread};
+use crate::model::Role;
 use crate::plan::ServiceSpec;
 use crate::plan::properties::parse;
 
 use super::access::AccessError;
-use super::file::read_file;
+use super::file::{is_missing, read_file};
 
 const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 const DIRECTORY: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
@@ -56,33 +58,64 @@ pub(crate) fn resolved(
     each.collect()
 }
 
-/// The references of a service that Kafka's own providers would leave as they are, each as a sentence and a remedy. Only
-/// files that this process `may_read` are judged. Blocks.
-pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) -> Vec<(String, String)> {
+/// What a reference lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lack {
+    Variable,
+    /// The file, or the key in it. Both may still arrive.
+    File,
+    /// No proof: Kafka may read a file that kafka-node does not, and a plug-in may resolve a reference itself.
+    Unproven,
+}
+
+/// A reference that Kafka's own providers would leave as it is.
+pub(crate) struct Broken {
+    pub lack: Lack,
+    /// It holds back the service if its property is a secret, and there is proof. Otherwise it is a warning.
+    pub finding: Finding,
+}
+
+/// The broken references of a service. Only files that this process `may_read` are judged. Blocks.
+pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) -> Vec<Broken> {
+    let role = service.role();
+    if role == Role::ZooKeeper {
+        return Vec::new();
+    }
     let properties = parse(service.files.first().map_or("", |file| &file.text).as_bytes());
     let mut found = Vec::new();
     for (key, value) in &properties {
         for reference in value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)) {
             let Some((name, place)) = reference.split_once(':') else { continue };
             let variable = place.trim_start_matches(':');
-            let role = service.role();
-            let problem = match class_of(name, &properties) {
+            let (lack, why, remedy) = match class_of(name, &properties) {
                 Some(ENVIRONMENT) if service.environment.iter().all(|(name, _)| name != variable) => {
-                    Some((format!("the variable {variable} is not set"), format!("set it in [{role}.environment]")))
+                    let remedy = format!("set it in [{role}.environment], and reload");
+                    (Lack::Variable, format!("the variable {variable} is not set"), remedy)
                 }
                 Some(FILE | DIRECTORY) if may_read(Path::new(place)) => {
-                    let why = look_up(reference, &properties, &mut read_file).err();
-                    why.map(|why| (why, "create or correct the file, or correct the reference".to_owned()))
+                    let mut lack = Lack::Unproven;
+                    let looked_up = look_up(reference, &properties, &mut |file| {
+                        let content = read_file(file);
+                        if content.as_ref().map_or_else(|_| is_missing(file), |it| str::from_utf8(it).is_ok()) {
+                            lack = Lack::File;
+                        }
+                        content
+                    });
+                    let Err(why) = looked_up else { continue };
+                    (lack, why, "create or correct the file, or correct the reference".to_owned())
                 }
                 None if ["env", "file"].contains(&name) => {
                     let remedy = format!("add it to config.providers, and set config.providers.{name}.class");
-                    Some((format!("there is no config provider {name}"), remedy))
+                    (Lack::Unproven, format!("there is no config provider {name}"), remedy)
                 }
-                _ => None,
+                _ => continue,
             };
-            found.extend(
-                problem.map(|(why, remedy)| (format!("{role} cannot resolve a reference in {key}: {why}"), remedy)),
-            );
+            let text = format!("{role} cannot resolve a reference in {key}: {why}");
+            let finding = match lack != Lack::Unproven && is_secret(key) {
+                true => Guard::ReferenceUnresolved.holds(role, text, remedy),
+                false => Finding::new(Weight::Warn, Guard::ReferenceUnresolved.code(), text, remedy),
+            };
+            found.push(Broken { lack, finding });
         }
     }
     found
@@ -172,7 +205,7 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Role, Roles};
+    use crate::model::Roles;
     use crate::plan::RenderedFile;
 
     fn value(text: &str) -> Result<String, String> {
@@ -202,10 +235,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("secrets").display().to_string();
         std::fs::write(&file, "k=v\n").expect("written");
-        let problems = |value: &str, may_read: bool| {
+        let findings = |value: &str, may_read: bool| {
             let text = format!(
                 "config.providers=e,f,vault\nconfig.providers.e.class={ENVIRONMENT}\nconfig.providers.f.class={FILE}\n\
-                 config.providers.vault.class=a.Vault\nx={}",
+                 config.providers.vault.class=a.Vault\nx={0}\nx.password={0}",
                 value.replace("PATH", &file)
             );
             let service = ServiceSpec {
@@ -220,8 +253,16 @@ mod tests {
                 main_class: "",
                 proof_args: Vec::new(),
             };
-            String::from_iter(broken(&service, &|_| may_read).into_iter().map(|(text, _)| text))
+            Vec::from_iter(broken(&service, &|_| may_read).into_iter().map(|it| it.finding))
         };
+        let holds = |value: &str| Vec::from_iter(findings(value, true).iter().map(|it| it.guard().is_some()));
+        for proven in ["${e:UNSET}", "${f:PATH:other}", "${f:PATH.gone:k}"] {
+            assert_eq!(holds(proven), [false, true], "{proven}");
+        }
+        for unproven in ["${env:SET}", "${f:relative:k}", "${f:/:k}"] {
+            assert_eq!(holds(unproven), [false, false], "{unproven}");
+        }
+        let problems = |value, may_read| String::from_iter(findings(value, may_read).into_iter().map(|it| it.text));
         assert_eq!(problems("${e:SET} ${e::SET} ${f:PATH:k} ${vault:k} pa${ss:word}", true), "");
         assert_eq!(problems("${f:/none:k}", false), "");
         for (value, reason) in [

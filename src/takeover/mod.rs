@@ -5,6 +5,7 @@
 //! `cli`.
 
 pub mod import;
+mod owner;
 pub mod running;
 mod surroundings;
 pub mod switch;

@@ -3,7 +3,7 @@
 //!
 //! Only the properties file distinguishes a controller from a broker. All other properties are read by `import`.
 //!
-//! Effects: reads files below `/proc`, `/etc/passwd`, and the properties files of the JVMs.
+//! Effects: reads files below `/proc`, `/etc/passwd`, and the properties files of the JVMs; those of `owner`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -16,18 +16,17 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use crate::machine::process_counters::Stat;
-use crate::machine::processes::{command_line, is_in_container, may_be_truncated, pids, services_in, strings};
+use crate::machine::processes::{command_line, is_in_container, may_be_truncated, pids, strings};
 use crate::model::Role;
 
 use super::command::{JSVC, WITH_VALUE, owned, recognized, without_jsvc};
 use super::import::{effective, started_by};
+use super::owner::unit_of;
 use super::service::{Jvm, ServiceManager};
 use super::tree::{below, read_text};
 
 /// Programs that restart their child process when it exits. The kernel keeps only 15 characters of a process name.
 const SUPERVISORS: [&str; 6] = ["supervisord", "runsv", "s6-supervise", "supervise", "containerd-shim", "conmon"];
-/// Units in which a login shell or a script runs. These units do not restart a JVM that was started there.
-const LOGIN_UNITS: [&str; 8] = ["user@", "ssh", "cron", "atd", "rc-local", "getty@", "serial-getty@", "ambari-agent"];
 
 /// Why the settings of a JVM are unknown.
 #[derive(Debug, Error)]
@@ -104,7 +103,7 @@ fn jvm(root: &Path, pid: i32) -> Result<Option<Jvm>, ReadError> {
     let program = if jvm.program.is_absolute() { jvm.program } else { without_deleted(&link("exe")?) };
     let passwd = fs::read_to_string(root.join("etc/passwd")).unwrap_or_default();
     let mut manager =
-        parent_manager(root, &status, &SUPERVISORS).map_or(unit_of(&text("cgroup")?), ServiceManager::Other);
+        parent_manager(root, &status, &SUPERVISORS).map_or_else(|| unit_of(root, pid), ServiceManager::Other);
     if manager == ServiceManager::None {
         let other =
             parent_manager(root, &status, &JSVC).or_else(|| exhibitor(root).filter(|_| jvm.role == Role::ZooKeeper));
@@ -137,8 +136,7 @@ fn complete_words(root: &Path, pid: i32, command: &[u8]) -> Result<Option<Vec<St
     if !is_java || !names_a_service || !may_be_truncated(command) {
         return Ok(None);
     }
-    let cgroup = fs::read_to_string(root.join(format!("proc/{pid}/cgroup"))).unwrap_or_default();
-    let ServiceManager::Unit(name) = unit_of(&cgroup) else {
+    let ServiceManager::Unit(name) = unit_of(root, pid) else {
         return Err(ReadError::Unsupported(format!(
             "cannot read the settings of a JVM: the kernel shows only the first {} bytes of the command line of pid {pid}; run this command as root, or start that JVM with a shorter class path",
             command.len()
@@ -210,12 +208,6 @@ pub(super) fn field<'a>(status: &'a str, key: &str) -> &'a str {
 
 fn number<T: FromStr + Default>(status: &str, key: &str) -> T {
     field(status, key).parse().unwrap_or_default()
-}
-
-/// The unit of a process, from `/proc/PID/cgroup`.
-fn unit_of(cgroup: &str) -> ServiceManager {
-    let mut units = services_in(cgroup).filter(|name| !LOGIN_UNITS.iter().any(|prefix| name.starts_with(prefix)));
-    units.next().map_or(ServiceManager::None, |name| ServiceManager::Unit(name.to_owned()))
 }
 
 /// The soft limit in `/proc/PID/limits`. A JVM raises its soft limit to the hard limit.

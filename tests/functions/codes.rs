@@ -147,6 +147,7 @@ fn the_page_of_codes_is_fresh() {
     for guard in Guard::ALL {
         let proof = match guard.proof() {
             Proof::CannotStart(why) => format!("cannot start: {why}"),
+            Proof::OpensAccess(why) => format!("**opens access**: {why}"),
             Proof::LosesData(why) => format!("**loses data**: {why}"),
         };
         let way_out = match guard.way_out() {

@@ -159,7 +159,7 @@ fn stopping(node: &NodeObservation, statement: &Statement) -> (NodeState, Vec<Wa
     // The quorum member stops last. A statement without an age comes from a supervisor that runs.
     let has_member_exited = node.member.is_some() && !any_jvm_responds(node) && !statement.age.is_zero();
     if has_member_exited || statement.age > OVERDUE {
-        let help = "to start it: systemctl start kafka-node";
+        let help = "to start it: systemctl start kafka-node; during a takeover: kafka-node takeover";
         return (
             NodeState::Stopped,
             vec![of_state(Level::Critical, Code::NodesAbsent, "kafka-node has stopped", help)],

@@ -2,6 +2,7 @@
 //!
 //! Every difference is listed. The exceptions stand in this file, each with its reason.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::config::{masked_command, masked_variable};
@@ -43,6 +44,20 @@ pub fn changes(
     lines.extend(variables(spec, old));
     lines.extend(options_and_properties(spec, old, properties));
     lines
+}
+
+/// The lines for another primary group, and for the groups whose rights end. Both lists begin with the primary group.
+pub fn group_changes(old: &[String], new: &[String]) -> Vec<String> {
+    let (Some(from), Some(to)) = (old.first(), new.first()) else { return Vec::new() };
+    let primary = (from != to).then(|| format!("group: {from} -> {to}"));
+    let lost = BTreeSet::from_iter(old.iter().filter(|group| !new.contains(group)).map(String::as_str));
+    // Files of the group root must not be opened to the service.
+    let lost = lost.into_iter().filter(|group| *group != "root").map(|group| {
+        format!(
+            "member of the group {group}: yes -> no\n      if the service needs files of that group, add SupplementaryGroups={group} (systemctl edit kafka-node)"
+        )
+    });
+    primary.into_iter().chain(lost).collect()
 }
 
 /// The installation, and the jars besides it. Those of the installation are loaded by a wildcard.
@@ -104,6 +119,17 @@ mod tests {
     use crate::model::{Role, Roles};
     use crate::plan::{Reasoned, RenderedFile};
     use crate::takeover::command::{owned, recognized};
+
+    #[test]
+    fn another_group_and_each_lost_one_are_listed() {
+        let changes = |old: &str, new: &str| {
+            let [old, new] = [old, new].map(|list| Vec::from_iter(list.split(' ').map(str::to_owned)));
+            Vec::from_iter(group_changes(&old, &new).iter().filter_map(|it| it.lines().next()).map(str::to_owned))
+        };
+        assert!(changes("kafka kafka", "kafka tty").is_empty());
+        assert_eq!(changes("hadoop kafka", "kafka hadoop"), ["group: hadoop -> kafka"]);
+        assert_eq!(changes("kafka certs", "kafka tty"), ["member of the group certs: yes -> no"]);
+    }
 
     #[test]
     fn every_change_is_listed_unless_it_has_no_effect() {

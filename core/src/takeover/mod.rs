@@ -5,6 +5,7 @@ pub mod command;
 pub mod compare;
 pub mod import;
 pub mod irreversible;
+pub mod owner;
 pub mod procedure;
 pub mod readers;
 pub mod reporting;

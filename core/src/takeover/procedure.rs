@@ -26,6 +26,8 @@ pub struct Facts {
     pub running: Vec<OldService>,
     /// The recorded units that are no longer enabled.
     pub disabled: Vec<String>,
+    /// The enabled units that would start a service on this node's data, but do not run.
+    pub idle: Vec<String>,
     /// kafka-node runs, and is not stopping.
     pub supervised: bool,
     /// The user that runs kafka-node.
@@ -33,7 +35,7 @@ pub struct Facts {
 }
 
 /// Why there is nothing to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     #[error("cannot return to the old services: this machine has no record of a takeover")]
     NoRecord,
@@ -42,6 +44,10 @@ pub enum Refusal {
         UNIT
     )]
     NoServices,
+    #[error(
+        "nothing was changed: the old services do not run, but the next boot would start them on this node's data\n  help: start them, and run takeover again: systemctl start {0}; if you no longer need them: systemctl disable {0}"
+    )]
+    Idle(String),
     #[error(
         "cannot return to the old services: another {0} than the recorded one runs here, and both would use the same data"
     )]
@@ -131,7 +137,7 @@ impl Takeover {
         let service = |role| all.clone().find(|it| it.jvm.role == role).cloned();
         let old: Vec<OldService> = Role::ALL.into_iter().filter_map(service).collect();
         if old.is_empty() {
-            return Err(Refusal::NoServices);
+            return Err(if facts.idle.is_empty() { Refusal::NoServices } else { Refusal::Idle(facts.idle.join(" ")) });
         }
         let all_run = facts.running.len() == old.len();
         let is_up = if back { facts.supervised } else { all_run };

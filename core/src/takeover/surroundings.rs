@@ -3,13 +3,14 @@
 //!
 //! Each setting is reported, unless [`SILENT`] has a reason against that.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::config::{HIDDEN, masked, masked_line};
 
 use super::import::scripts::is_plain;
 use super::import::{Warning, split_words};
-use super::service::Jvm;
+use super::service::{Jvm, ServiceManager};
 use super::ties::{Ties, is_usual};
 
 /// The beginnings of the settings that need no word, by their reason.
@@ -20,8 +21,8 @@ const SILENT: [&str; 4] = [
     "Type PIDFile GuessMainPID RemainAfterExit NotifyAccess Restart StartLimit Timeout KillMode KillSignal SendSIG \
      SuccessExitStatus ExecReload PermissionsStartOnly",
     // The process shows their result, which is compared.
-    "User Group DynamicUser Environment UnsetEnvironment PassEnvironment WorkingDirectory LimitNOFILE",
-    // The output goes to the journal, unless the process shows a file.
+    "User DynamicUser Environment UnsetEnvironment PassEnvironment WorkingDirectory LimitNOFILE",
+    // The output goes to the journal, and a file is reported.
     "Standard Syslog",
 ];
 /// Settings that systemd has resolved to [`Ties`], if it could be asked.
@@ -45,6 +46,8 @@ pub struct Surroundings {
     pub replaced: Vec<String>,
     /// `None` if systemd was not asked.
     pub ties: Option<Ties>,
+    /// For a JVM without a unit: each file that may start a service, with its line.
+    pub boot_scripts: Vec<String>,
 }
 
 impl Surroundings {
@@ -69,6 +72,11 @@ impl Surroundings {
         let role = jvm.role;
         let unit = jvm.unit().unwrap_or_default();
         let mut found = self.ties.as_ref().map(|ties| ties.notes(unit)).unwrap_or_default();
+        if jvm.manager == ServiceManager::None {
+            let why = "remove whatever starts it at boot, or a second JVM would use the same data; takeover blocks only units";
+            let starters = self.boot_scripts.iter().map(|script| format!("; {script}"));
+            found.push((format!("{role} has no unit of its own{}", String::from_iter(starters)), why.to_owned()));
+        }
         let is_in_unit = |key: &String| self.unit.iter().any(|(name, _)| name == key);
         let of_process = self.process.iter().filter(|(key, _)| !is_in_unit(key));
         for (owner, settings) in [
@@ -90,8 +98,12 @@ impl Surroundings {
             let why = "a script or a variable gave this value on the command line, perhaps another one at each start; in the configuration it is fixed";
             found.push((format!("--override {} ({role})", masked(&pair)), why.to_owned()));
         }
-        if jvm.output.is_absolute() && !jvm.output.starts_with("/dev") {
-            let what = format!("the output of {role} goes to {}", jvm.output.display());
+        // For example `append:/var/log/kafka.log`.
+        let targets = self.values("StandardOutput").chain(self.values("StandardError"));
+        let files = targets.filter_map(|target| Some(Path::new(target.split_once(':')?.1)));
+        let outputs = BTreeSet::from_iter(files.chain([jvm.output.as_path()]));
+        for file in outputs.into_iter().filter(|file| file.is_absolute() && !file.starts_with("/dev")) {
+            let what = format!("the output of {role} goes to {}", file.display());
             found.push((what, "under kafka-node it goes to the journal, so that file ends".to_owned()));
         }
         if jvm.directory != Path::new("/") && jvm.directory.is_absolute() {
@@ -112,6 +124,8 @@ impl Surroundings {
         let is_ours = |unit: &str| is_usual(unit) || self.replaced.iter().any(|name| name == unit);
         match key.as_str() {
             "ExecStart" => true,
+            // The change of the user is reported, and its own group goes with it.
+            "Group" => value == "kafka" || self.values("User").any(|user| user == value),
             "ExecStop" => is_plain(value),
             key if TIES.contains(&key) => self.ties.is_some() || value.split_whitespace().all(is_ours),
             key => SILENT.iter().flat_map(|list| list.split_whitespace()).any(|silent| key.starts_with(silent)),

@@ -84,7 +84,7 @@ impl World {
             .filter(|_| !self.app_recorded && !self.app_runs)
             .for_each(|it| it.ties = Some(Ties::default()));
         let disabled = old.iter().filter(|_| !self.enabled[OLD]).filter_map(|it| it.enable.clone()).collect();
-        Facts { recorded, running, disabled, supervised: self.supervisor, user: "kafka".to_owned() }
+        Facts { recorded, running, disabled, idle: Vec::new(), supervised: self.supervisor, user: "kafka".to_owned() }
     }
 
     /// Simulates what the machine does without a command, and checks the invariants.
@@ -427,6 +427,7 @@ fn a_wrong_order_is_found_out() {
             recorded: old.clone(),
             running: Vec::new(),
             disabled: Vec::new(),
+            idle: Vec::new(),
             supervised: false,
             user: String::new(),
         };
@@ -458,6 +459,7 @@ fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
             recorded: recorded.to_vec(),
             running: running.to_vec(),
             disabled: Vec::new(),
+            idle: Vec::new(),
             supervised,
             user: String::new(),
         };
@@ -474,16 +476,32 @@ fn only_a_first_takeover_is_checked_and_only_a_node_that_is_up_waits() {
 #[test]
 fn a_service_that_has_replaced_the_recorded_one_is_the_one_that_counts() {
     let running = vec![service(Role::Kafka, ServiceManager::Unit("plain.service".to_owned()), &[])];
-    let facts = Facts { recorded: units(&[]), running, disabled: Vec::new(), supervised: false, user: String::new() };
+    let facts = Facts {
+        recorded: units(&[]),
+        running,
+        disabled: Vec::new(),
+        idle: Vec::new(),
+        supervised: false,
+        user: String::new(),
+    };
     let steps = Vec::from_iter(Takeover::new(&facts, false).expect("a takeover").steps().map(Step::to_string));
     assert!(steps.contains(&"$ systemctl stop plain.service".to_owned()), "{steps:?}");
     assert_eq!(Takeover::new(&facts, true).err(), Some(Refusal::OtherService(Role::Kafka)));
 }
 
 #[test]
+fn a_node_whose_old_unit_is_stopped_is_not_taken_for_a_new_one() {
+    let idle = vec!["kafka.service".to_owned()];
+    let facts =
+        Facts { recorded: vec![], running: vec![], disabled: vec![], idle, supervised: false, user: String::new() };
+    assert_eq!(Takeover::new(&facts, false).err(), Some(Refusal::Idle("kafka.service".to_owned())));
+}
+
+#[test]
 fn a_repeated_takeover_stops_nothing() {
     let (recorded, disabled) = (units(&["/data"]), ROLES.map(|role| format!("{role}.service")).into());
-    let facts = Facts { recorded, running: Vec::new(), disabled, supervised: true, user: String::new() };
+    let facts =
+        Facts { recorded, running: Vec::new(), disabled, idle: Vec::new(), supervised: true, user: String::new() };
     let steps = String::from_iter(Takeover::new(&facts, false).expect("a takeover").steps().map(Step::to_string));
     assert!(
         steps.contains("Condition") && !["stop", "chown", "disable"].iter().any(|it| steps.contains(it)),

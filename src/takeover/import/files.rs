@@ -262,7 +262,7 @@ impl Reader<'_> {
     }
 
     /// Adds what needs all services: the release of Kafka, the Java for it, and the surroundings of each JVM.
-    fn installation(&self, found: &mut Found) {
+    fn installation(&mut self, found: &mut Found) {
         let of_kafka = found.services.iter().filter(|service| service.jvm.role != Role::ZooKeeper);
         found.release =
             of_kafka.filter_map(|service| jars(&service.jvm)).find_map(|(home, ..)| release_in(&self.below(home)));
@@ -272,6 +272,19 @@ impl Reader<'_> {
             service.java = self.java(&service.jvm, found.release.as_deref());
             service.surroundings = surroundings::of(self.root, &service.jvm, &units);
         }
+        // `[java] home` also applies to a service whose Java kafka-node would otherwise choose.
+        let Some(home) = found.services.iter().find_map(|service| service.java.as_ref()) else { return };
+        let real = |program: &Path| fs::canonicalize(followed(self.root, program)).ok();
+        let chosen = real(&self.below(home).join("bin/java"));
+        for Service { jvm, .. } in found.services.iter().filter(|service| service.java.is_none()) {
+            let Some(program) = self.program(jvm).filter(|program| real(program) != chosen) else { continue };
+            let program = Path::new("/").join(program.strip_prefix(self.root).unwrap_or(&program));
+            let why = format!(
+                "kafka-node runs all services with the same Java, {home}: check that {} works with it",
+                jvm.role
+            );
+            self.warnings.push((format!("{} runs with {}", jvm.role, program.display()), why));
+        }
     }
 
     /// See [`Service::java`].
@@ -279,12 +292,16 @@ impl Reader<'_> {
         if let Some(home) = jvm.environment.get("JAVA_HOME").filter(|home| jvm.program.starts_with(home)) {
             return Some(home.clone());
         }
+        let home = java::home_unless_selected(self.root, &self.program(jvm)?, release)?;
+        Some(Path::new("/").join(home.strip_prefix(fs::canonicalize(self.root).ok()?).ok()?).display().to_string())
+    }
+
+    /// The file of a JVM's `java`, below the root.
+    fn program(&self, jvm: &Jvm) -> Option<PathBuf> {
         // An absolute program replaces the directory.
         let path = jvm.environment.get("PATH").map_or("/usr/local/bin:/usr/bin", String::as_str);
         let places = path.split(':').map(|directory| self.below(Path::new(directory).join(&jvm.program)));
-        let program = places.map(|place| followed(self.root, &place)).find(|place| place.is_file())?;
-        let home = java::home_unless_selected(self.root, &program, release)?;
-        Some(Path::new("/").join(home.strip_prefix(fs::canonicalize(self.root).ok()?).ok()?).display().to_string())
+        places.map(|place| followed(self.root, &place)).find(|place| place.is_file())
     }
 
     fn check_private_data(&mut self, jvm: &Jvm, properties: &Effective) {

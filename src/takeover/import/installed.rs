@@ -89,6 +89,11 @@ pub(in crate::takeover) fn started_by(root: &Path, name: &str) -> Option<Jvm> {
     }
 }
 
+/// Whether the commands of the unit `name`, or their scripts, seem to start a service.
+pub(in crate::takeover) fn may_start_a_service(root: &Path, name: &str) -> bool {
+    units(root).get(name).is_some_and(|path| !matches!(read(root, name, path, &mut Vec::new()), Starts::Other))
+}
+
 fn role(name: &str, command: &str) -> Role {
     let is_member =
         |text: &str| ["zookeeper", "zkServer", "QuorumPeer", "exhibitor"].iter().any(|word| text.contains(word));
@@ -103,6 +108,14 @@ pub(in crate::takeover) fn text_of_unit(root: &Path, name: &str) -> String {
 /// The JVMs that other units than those of the `running` ones would start.
 pub(in crate::takeover) fn stopped_units(root: &Path, running: &[Jvm]) -> Vec<Jvm> {
     installed(root, &[], running).services.into_iter().map(|(jvm, _)| jvm).collect()
+}
+
+/// What may start a service without a unit, such as `/etc/rc.local starts ..`. The init scripts of the `replaced`
+/// units are left out.
+pub(in crate::takeover) fn boot_scripts(root: &Path, replaced: &[&str]) -> Vec<String> {
+    let mut units = units(root);
+    units.extend(replaced.iter().map(|unit| ((*unit).to_owned(), PathBuf::new())));
+    other_starters(root, &units).into_iter().map(|starter| starter.what).collect()
 }
 
 /// Reads a unit with its drop-ins.

@@ -6,7 +6,7 @@ mod installed;
 use std::path::{Path, PathBuf};
 
 pub(crate) use files::write;
-pub(super) use installed::{matching, started_by, stopped_units, text_of_unit};
+pub(super) use installed::{boot_scripts, matching, may_start_a_service, started_by, stopped_units, text_of_unit};
 pub use kafka_node_core::takeover::import::*;
 
 /// Creates the configuration from the files below `root`, which is `/` or the root of another directory tree. The

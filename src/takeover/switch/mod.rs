@@ -12,6 +12,7 @@ pub(crate) mod site;
 
 use crate::cluster::safety::verdict::{ClusterSnapshot, SafetyPolicy};
 
+pub(crate) use obstacles::of_check;
 pub use old::old_services;
 pub use preview::readers;
 

@@ -45,6 +45,15 @@ pub(super) fn vanishing_files(config: &Config, service: &OldService, surrounding
     gone.collect()
 }
 
+/// A takeover can block only a unit. Anything else would start the old service again.
+pub(super) fn boot_scripts(surroundings: &Surroundings) -> Vec<Finding> {
+    let finding = |script: &String| {
+        let text = format!("{script}, so a second JVM would use this node's data after the next boot");
+        Finding::new(Weight::Refuse, CODE, text, "comment out that line, or move the file away")
+    };
+    surroundings.boot_scripts.iter().map(finding).collect()
+}
+
 /// A unit that does not run is not replaced, so it could start on this node's data beside kafka-node.
 pub(super) fn idle_units(config: &Config, running: &[OldService], programs: &mut dyn Programs) -> Vec<Finding> {
     let (root, jvms) = (HostRoot::machine(), Vec::from_iter(running.iter().map(|service| service.jvm.clone())));
@@ -53,6 +62,11 @@ pub(super) fn idle_units(config: &Config, running: &[OldService], programs: &mut
     let finding = |jvm: &Jvm| {
         let (role, unit) = (jvm.role, jvm.unit()?);
         let is_wanted = running.iter().flat_map(|service| &service.ties).any(|ties| ties.wants.contains(unit));
+        // It has other work, as cloud-init has, so it must stay enabled.
+        if state(programs, unit) == "active" {
+            let text = format!("a script of {unit} would start {role} on this node's data beside kafka-node");
+            return Some(Finding::new(Weight::Refuse, CODE, text, "comment out that command"));
+        }
         let remedy = match jvms.iter().any(|other| other.role == role) {
             true => format!("another {role} runs on that data, so: systemctl disable {unit}"),
             false => format!("start it, so that it is taken over too: systemctl start {unit}"),
@@ -61,6 +75,37 @@ pub(super) fn idle_units(config: &Config, running: &[OldService], programs: &mut
         (is_wanted || is_enabled(programs, unit) == Ok(true)).then(|| Finding::new(Weight::Refuse, CODE, text, remedy))
     };
     stopped.iter().filter_map(finding).collect()
+}
+
+/// The enabled units that do not run, but would start a service on this node's data at the next boot.
+pub(super) fn enabled_and_stopped(config: &Config, root: &HostRoot, programs: &mut dyn Programs) -> Vec<String> {
+    let mut jvms = stopped_units(&root.root, &[]);
+    jvms.retain(|jvm| config.this_node().roles.has(jvm.role) && has_our_data(config, root, jvm));
+    let mut units = Vec::from_iter(jvms.iter().filter_map(Jvm::unit).map(str::to_owned));
+    units.retain(|unit| {
+        ["inactive", "failed"].contains(&state(programs, unit).as_str()) && is_enabled(programs, unit) == Ok(true)
+    });
+    units
+}
+
+/// The `ActiveState` of a unit; empty if systemd does not respond.
+fn state(programs: &mut dyn Programs, unit: &str) -> String {
+    programs.run(&["systemctl", "is-active", unit]).map(|answer| answer.out.trim().to_owned()).unwrap_or_default()
+}
+
+/// The findings of `kafka-node check` about old units. One that runs shows by its ports.
+pub(crate) fn of_check(config: &Config, root: &HostRoot, programs: &mut dyn Programs) -> Vec<Finding> {
+    if config.is_trial() {
+        return Vec::new();
+    }
+    let finding = |unit: String| {
+        let text = format!("{unit} does not run, but the next boot would start it on this node's data");
+        let remedy = format!(
+            "systemctl start {unit} && kafka-node takeover; if you no longer need it: systemctl disable {unit}"
+        );
+        Finding::new(Weight::Refuse, CODE, text, remedy)
+    };
+    enabled_and_stopped(config, root, programs).into_iter().map(finding).collect()
 }
 
 /// The logs that `user` could not write, although the takeover changes the owner of some directories.

@@ -6,7 +6,8 @@
 
 use std::path::Path;
 
-use crate::checks::{Finding, Weight, service_user, surroundings};
+use crate::checks::account::{Account, group_name};
+use crate::checks::{Finding, Weight, service_user, sorted, surroundings};
 use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::cluster::preconditions::logins::keytabs;
 use crate::cluster::preconditions::questions::ask_directly;
@@ -23,7 +24,7 @@ use crate::model::Role;
 use crate::model::settings::{Levels, Resource};
 use crate::preflight::{self, Examiner, Occasion, plan_here};
 use crate::report::ask;
-use crate::takeover::compare::{NewProcess, changes};
+use crate::takeover::compare::{NewProcess, changes, group_changes};
 use crate::takeover::import::effective;
 use crate::takeover::import::logging::READERS;
 use crate::takeover::irreversible::{forgotten, of_takeover, of_way_back};
@@ -64,7 +65,8 @@ pub(crate) fn facts(config: &Config) -> Result<Facts, String> {
     let supervised = ask::status(&config.paths.runtime_dir).is_ok_and(|report| report.node.state != "stopping");
     let units = recorded.iter().filter_map(OldService::unit);
     let disabled = units.filter(|unit| is_enabled(&mut systemd, unit) == Ok(false)).map(str::to_owned).collect();
-    Ok(Facts { recorded, running, disabled, supervised, user })
+    let idle = obstacles::enabled_and_stopped(config, &root, &mut systemd);
+    Ok(Facts { recorded, running, disabled, idle, supervised, user })
 }
 
 /// What remains of a [`preview`] when the old services have stopped. It is too late to refuse.
@@ -129,9 +131,18 @@ fn reported_settings(config: Config) -> Option<Levels> {
     block_on(Deadline::after(REQUEST_TIMEOUT * 2), ask)?
 }
 
+/// The groups of a JVM that runs, the primary one first.
+fn groups_of(jvm: &Jvm) -> Vec<String> {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", jvm.pid)).unwrap_or_default();
+    let others = status.lines().find_map(|line| line.strip_prefix("Groups:")).unwrap_or_default();
+    let others = others.split_whitespace().filter_map(|id| id.parse().ok());
+    [jvm.gid].into_iter().chain(others).map(group_name).collect()
+}
+
 /// Compares the running services with kafka-node's plan, and checks whether kafka-node could start in their place.
 pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> Preview {
     let (mut findings, plan) = examine(config.clone(), &access(), None);
+    let account = Account::of(user, &surroundings::unit(&HostRoot::machine()));
     let mut changed = Vec::new();
     if let Some(plan) = plan {
         let mut systemd = SystemPrograms(CLUSTER_TIMEOUT);
@@ -143,12 +154,14 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
             let Some(spec) = plan.service(jvm.role) else { continue };
             let properties = std::fs::read(&jvm.properties).unwrap_or_default();
             let mut lines = changes(spec, &NewProcess { user, open_files: &limit }, (jvm, properties), &resolve);
+            lines.extend(group_changes(&groups_of(jvm), &account.groups));
             let around = crate::takeover::surroundings::of(Path::new("/"), jvm, &replaced);
             let readers = config.log4j(jvm.role).map(|_| (READERS.0.to_owned(), READERS.1.to_owned()));
             lines.extend(
                 around.differences(jvm).into_iter().chain(readers).map(|(what, why)| format!("{what}\n      {why}")),
             );
             findings.extend(obstacles::vanishing_files(config, service, &around));
+            findings.extend(obstacles::boot_scripts(&around));
             changed.push((jvm.clone(), lines));
         }
         findings.extend(obstacles::bound_units(running));
@@ -156,11 +169,8 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
         findings.extend(obstacles::closed_logs(&plan, running, user));
         findings.extend(preflight::examine(&plan, Occasion::Takeover, &Examiner::outside(ask_directly)));
     }
-    // Root has read them. A failure of runuser itself has a message, and proves nothing.
-    let is_closed = |path: &&str| {
-        let tested = SystemPrograms(CLUSTER_TIMEOUT).run(&["runuser", "-u", user, "--", "test", "-r", path]);
-        tested.is_ok_and(|answer| answer.code == Some(1) && answer.err.is_empty())
-    };
+    // Root has read them.
+    let is_closed = |path: &&str| account.cannot_read(Path::new(path));
     findings.extend(config.origin.paths().filter(|path| path.starts_with('/')).filter(is_closed).map(|path| {
         let remedy = format!("chgrp kafka {path} && chmod g+r {path}; the same for its directory, with g+rx");
         Finding::new(Weight::Refuse, "configuration", format!("user {user} cannot read {path}"), remedy)
@@ -183,5 +193,5 @@ pub(crate) fn preview(config: &Config, Facts { running, user, .. }: &Facts) -> P
     // The old services use the ports, the memory and the data until they stop.
     findings.retain(|it| !is_own_port(it) && !["directory-owner", "memory-busy"].contains(&it.code));
     findings.retain(|it| it.weight >= Weight::Warn);
-    Preview { changes: changed, findings }
+    Preview { changes: changed, findings: sorted(findings) }
 }

@@ -1,7 +1,14 @@
 //! What a takeover says about the ensemble, and about the health of the node.
 
+use std::collections::BTreeMap;
+
+use crate::machine::host::HostRoot;
+use crate::machine::programs::{ProgramOutput, Programs};
 use crate::model::{BrokerId, NodeName, QuorumRole, Role};
+use crate::takeover::command::recognized;
 use crate::takeover::import::is_same;
+use crate::takeover::service::{Jvm, ServiceManager};
+use crate::takeover::surroundings;
 
 use super::*;
 
@@ -10,6 +17,13 @@ fn an_ensemble_is_the_same_however_often_this_node_stands_in_it() {
     let same = |ours| is_same(Role::Kafka, "zookeeper.connect", "a:1,b:1/k/", Some(ours));
     assert!(same("a:1,b:1,b:1,b:1/k") && same("a:1,a:1,b:1/k"));
     assert!(!same("a:1,b:1") && !same("a:1/k"));
+}
+
+#[test]
+fn only_a_controller_keeps_the_socket_buffers_of_kafka() {
+    for key in ["socket.send.buffer.bytes", "socket.receive.buffer.bytes"] {
+        assert_eq!([Role::Controller, Role::Kafka].map(|role| is_same(role, key, "102400", None)), [true, false]);
+    }
 }
 
 #[test]
@@ -50,4 +64,57 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
     ] {
         assert!(missing(&view, &policy).is_some_and(|reason| reason.contains(expected)), "{expected}");
     }
+}
+
+#[test]
+#[allow(clippy::disallowed_methods)] // the files of a machine
+fn a_script_that_starts_a_jvm_without_a_unit_is_refused() {
+    let root = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir_all(root.path().join("etc")).expect("created");
+    let words = ["java", "kafka.Kafka", "/a"].map(str::to_owned);
+    let mut jvm = recognized(&words, "/".as_ref(), BTreeMap::new(), &mut |_| None).expect("a broker");
+    let codes = |jvm: &Jvm, line: &str| {
+        std::fs::write(root.path().join("etc/rc.local"), line).expect("written");
+        let around = surroundings::of(root.path(), jvm, &[]);
+        let advises = around.differences(jvm).iter().any(|(_, why)| why.starts_with("remove whatever starts it"));
+        (Vec::from_iter(obstacles::boot_scripts(&around).iter().map(|it| it.code)), advises)
+    };
+    assert_eq!(codes(&jvm, "kafka-server-start.sh -daemon /a"), (vec!["old-unit"], true));
+    assert_eq!(codes(&jvm, "# kafka-server-start.sh -daemon /a"), (vec![], true));
+    jvm.manager = ServiceManager::Unit("kafka.service".to_owned());
+    assert_eq!(codes(&jvm, "kafka-server-start.sh -daemon /a"), (vec![], false));
+}
+
+/// Gives every unit this state, and this answer to `is-enabled`.
+struct Systemd(&'static str, &'static str);
+
+impl Programs for Systemd {
+    fn has(&self, _: &str) -> bool {
+        true
+    }
+
+    fn run(&mut self, words: &[&str]) -> Result<ProgramOutput, String> {
+        let out = if words[1] == "is-active" { self.0 } else { self.1 };
+        Ok(ProgramOutput { code: Some(0), out: format!("{out}\n"), err: String::new() })
+    }
+}
+
+#[test]
+#[allow(clippy::disallowed_methods)] // the files of a machine
+fn check_refuses_a_stopped_unit_that_a_boot_would_start_on_the_same_data() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let root = HostRoot { root: dir.path().to_owned(), environment: Vec::new() };
+    std::fs::create_dir_all(root.at("/etc/systemd/system")).expect("created");
+    let unit = "[Service]\nExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/server.properties\n";
+    std::fs::write(root.at("/etc/systemd/system/kafka.service"), unit).expect("written");
+    let text = "[[node]]\nname = 'a'\nid = 1\n[kafka]\nlog_dirs = ['/ours']\n";
+    let config = crate::config::read(&[("f".to_owned(), text)], Some("a"), &[]).expect("valid");
+    let codes = |data: &str, mut systemd: Systemd| {
+        std::fs::write(root.at("/etc/server.properties"), format!("log.dirs={data}\n")).expect("written");
+        String::from_iter(of_check(&config, &root, &mut systemd).iter().map(|it| it.code))
+    };
+    assert_eq!(codes("/ours", Systemd("inactive", "enabled")), "old-unit");
+    assert_eq!(codes("/ours", Systemd("inactive", "disabled")), "");
+    assert_eq!(codes("/ours", Systemd("active", "enabled")), "");
+    assert_eq!(codes("/other", Systemd("failed", "enabled")), "");
 }

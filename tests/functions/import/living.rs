@@ -36,6 +36,10 @@ io.confluent.support.metrics.SupportedKafka
 a=b=c
 --override
 d=e
+=== proc/13
+name crond
+unit crond.service
+/usr/sbin/crond
 === proc/22
 unit crond.service
 java
@@ -87,6 +91,21 @@ fn programs_that_restart_a_jvm_are_found() {
     ));
     let found: Vec<String> = jvms(&tree.at("")).expect("all is readable").iter().map(ToString::to_string).collect();
     assert_eq!(found, ["kafka (pid 31, jsvc.exec (pid 30), /a)", "zookeeper (pid 41, exhibitor (pid 40), /z)"]);
+}
+
+#[test]
+fn a_jvm_has_the_unit_of_its_cgroup_only_if_that_runs_it() {
+    let manager = |start: &str, parent: i32| {
+        let tree = Tree::unpacked(&format!(
+            "=== etc/systemd/system/agent.service\n[Service]\nExecStart={start}\n\
+             === bin/up\n#!/bin/sh\n/opt/kafka/bin/kafka-server-start.sh -daemon /a\n\
+             === proc/5\nname agent\nunit agent.service\n/bin/agent\n\
+             === proc/7\nparent {parent}\nunit agent.service\njava\nkafka.Kafka\n/a\n"
+        ));
+        jvms(&tree.at("")).expect("all is readable")[0].manager.to_string()
+    };
+    let found = [manager("/bin/agent", 1), manager("/bin/agent", 5), manager("/bin/up", 1)];
+    assert_eq!(found, ["no unit", "agent.service", "agent.service"]);
 }
 
 #[test]

@@ -179,6 +179,35 @@ fn the_user_may_be_set_by_a_program() {
     }
 }
 
+#[test]
+fn nothing_of_a_stopped_unit_is_lost_in_silence() {
+    let log4j = "ExecStart=START\nEnvironment=\"KAFKA_LOG4J_OPTS=-Dlog4j.configuration=file:/etc/own.properties";
+    let out = node("kafka.service", &format!("{log4j}\"")).import(&[]).out;
+    assert!(out.contains("-Dkafka.logs.dir=/opt/kafka/logs"), "{out}");
+    let out = node("kafka.service", &format!("{log4j} -Dkafka.logs.dir=/own\" LOG_DIR=/other")).import(&[]).out;
+    assert!(out.contains("-Dkafka.logs.dir=/own") && !out.contains("/other"), "{out}");
+
+    let tree = Tree::stock(1);
+    let lines = "Environment=JAVA_HOME=/jdk8 KAFKA_GC_LOG_OPTS=-Xloggc:/gc\nStandardError=append:/k.err";
+    tree.write("etc/systemd/system/kafka.service.d/a.conf", format!("[Service]\n{lines}\n"));
+    tree.write("jdk8/bin/java", "");
+    tree.write("usr/lib/jvm/java-11/bin/java", "#!/bin/sh\n");
+    tree.write("usr/lib/jvm/java-11/release", "JAVA_VERSION=\"11.0.20\"\n");
+    let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    std::fs::set_permissions(tree.at("usr/lib/jvm/java-11/bin/java"), executable).expect("set");
+    let path = "[Service]\nEnvironment=PATH=/usr/lib/jvm/java-11/bin\n";
+    tree.write("etc/systemd/system/zookeeper.service.d/a.conf", path);
+    let report = tree.import(&[]).err;
+    for words in [
+        "KAFKA_GC_LOG_OPTS (kafka)",
+        "the output of kafka goes to /k.err",
+        "zookeeper runs with /usr/lib/jvm/java-11/bin/java",
+        "import again while Kafka runs",
+    ] {
+        assert!(report.contains(words), "{words}: {report}");
+    }
+}
+
 /// The option `--unit FILE` of earlier releases.
 #[test]
 fn a_unit_can_be_chosen() {

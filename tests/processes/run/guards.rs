@@ -112,6 +112,33 @@ fn zookeeper_is_supervised_while_the_broker_waits_for_a_secret() {
 }
 
 #[test]
+fn a_broker_waits_for_the_file_of_a_reference_in_a_secret() {
+    let mut node = Node::new(226, "");
+    let text = fs::read_to_string(node.path("kafka-node.toml")).expect("the configuration");
+    fs::write(node.path("kafka-node.toml"), text.replace("[\"zookeeper\"]", "[\"zookeeper\", \"kafka\"]"))
+        .expect("written");
+    fs::create_dir(node.path("logs")).expect("made");
+    configure(
+        &node,
+        "[kafka]\nheap = '256m'\nbind = 'address'\nadvertised = 'address'\nlog_dirs = ['ROOT/logs']\n[kafka.properties]\n\
+         'config.providers' = 'f'\n'x.password' = '${f:ROOT/late:k}'\n\
+         'config.providers.f.class' = 'org.apache.kafka.common.config.provider.FileConfigProvider'\n",
+    );
+    node.run();
+    let is_held = |status: &Value| status["waiting_for"].to_string().contains("ignore-reference-unresolved");
+    for (file, text) in [("late", "k=v\n"), ("run/ignore-reference-unresolved", "")] {
+        node.status_with("held", |status| is_held(status) && status["services"]["zookeeper"]["state"] == "ready");
+        fs::write(node.path(file), text).expect("written");
+        node.status_with("released", |status| !is_held(status));
+        stop(&mut node);
+        fs::remove_file(node.path(file)).expect("removed");
+        if file == "late" {
+            node.run();
+        }
+    }
+}
+
+#[test]
 fn a_node_starts_although_its_lock_file_takes_no_write() {
     let mut node = Node::new(251, "");
     fs::create_dir(node.path("state")).expect("made");

@@ -51,6 +51,11 @@ impl Import<'_> {
                 left.push(printable(name));
             }
         }
+        // Whether the scripts use this variable depends on their arguments. A JVM that runs shows the result.
+        if jvm.pid == 0 && jvm.environment.contains_key("KAFKA_GC_LOG_OPTS") {
+            let why = "left out: kafka-node writes a GC log of its own; kafka-node plan shows where";
+            self.warn(format!("KAFKA_GC_LOG_OPTS ({role})"), why);
+        }
         if !left.is_empty() {
             let why = format!(
                 "left out, because a shell has set them; if a plugin or a dynamic setting needs one, add it to [{role}.environment]"

@@ -62,6 +62,11 @@ impl Import<'_> {
         for service in &found.services {
             let jvm = &service.jvm;
             let role = jvm.role;
+            if jvm.pid == 0 {
+                let why =
+                    "a unit does not show what its scripts add or compute: if you can, import again while Kafka runs";
+                self.warn(format!("{role} was imported from files, not from a running JVM"), why);
+            }
             if let Some(home) = &service.java {
                 let first = *java.get_or_insert(home);
                 self.draft.set("java.home", first.as_str());

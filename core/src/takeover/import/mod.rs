@@ -274,11 +274,8 @@ impl fmt::Display for Imported {
             }
         }
         if self.secrets {
-            let keep = "only root and the group kafka should be able to read it (mode 0640)";
-            writeln!(
-                f,
-                "\nThe configuration contains passwords, or values that may be secrets, which this report hides: {keep}."
-            )?;
+            let keep = "only root and the group kafka should be able to read that file (mode 0640)";
+            writeln!(f, "\nThis report hides values of the configuration that may be secrets: {keep}.")?;
         }
         Ok(())
     }

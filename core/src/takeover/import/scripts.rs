@@ -29,6 +29,7 @@ const OPTIONS: &str =
 /// The default log4j files with their options, in the order in which the scripts look for them.
 const LOG4J: [(&str, &str); 2] =
     [("-Dlog4j.configuration=file:", "log4j.properties"), ("-Dlog4j2.configurationFile=", "log4j2.yaml")];
+const LOGS_OPTION: &str = "-Dkafka.logs.dir=";
 /// Files that `zkServer.sh` reads from its configuration directory (`bin/zkEnv.sh`).
 const ZOOKEEPER_ENVIRONMENT: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
@@ -113,8 +114,14 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
         line.push(format!("{jmx}.port={port}"));
         line.extend((!environment.contains_key("KAFKA_JMX_OPTS")).then(|| format!("{jmx}.authenticate=false")));
     }
-    let logs = environment.get("LOG_DIR").cloned().or_else(|| log4j.as_ref().map(|_| below("logs")));
-    line.extend(logs.map(|directory| format!("-Dkafka.logs.dir={directory}")).into_iter().chain(log4j));
+    // Kafka's scripts give each log4j file a directory. An option of the operator takes precedence.
+    let has = |start: &str| line.iter().any(|option| option.starts_with(start));
+    let has_log4j = log4j.is_some() || *name != "zkServer.sh" && has("-Dlog4j");
+    let logs = environment.get("LOG_DIR").cloned().or_else(|| has_log4j.then(|| below("logs")));
+    if let Some(directory) = logs.filter(|_| !has(LOGS_OPTION)) {
+        line.push(format!("{LOGS_OPTION}{directory}"));
+    }
+    line.extend(log4j);
     // The scripts add their jars to CLASSPATH. systemd does not expand a variable in `Environment=`.
     let added = environment.get("CLASSPATH").into_iter().flat_map(|list| list.split(':'));
     let class_path: Vec<String> =
