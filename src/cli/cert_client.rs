@@ -307,7 +307,8 @@ impl Application<'_, '_> {
             let secured = node.listeners.iter().find(|it| it.protocol == "SASL_SSL" && it.advertised.port == port);
             secured.map_or_else(|| format!("{}:{port}", node.address), |it| it.advertised.to_string())
         }));
-        let timeouts = if self.args.producer { Timeouts::ForProducer } else { Timeouts::OfLibrary };
+        let timeouts =
+            if self.args.producer { Timeouts::ForProducer } else { self.directory.client_timeouts(&self.args.name) };
         let password = self.directory.write_client(&self.args.name, kept, &servers.join(","), timeouts)?;
         let files = self.directory.client_files(&self.args.name);
         self.lines.push(format!(

@@ -337,6 +337,7 @@ fn client_keeps_its_password_prints_none_and_follows_the_ca() {
         (first.clone(), &json!(String::from_utf8(desk.read("ca.pem")).ok()))
     );
     assert_eq!(text("properties").matches("BEGIN CERTIFICATE").count(), 2);
+    assert_eq!(settings()["socket.timeout.ms"], "4000");
     desk.shell("echo edited >certs/_clients/app.properties");
     desk.run("cert client app", 1, "--new-password");
     desk.run("cert client app --new-password", 75, "only the files have the new password");

@@ -78,6 +78,12 @@ impl Directory<'_> {
         }
     }
 
+    /// The timeouts that an earlier command has written for `user`.
+    pub fn client_timeouts(&self, user: &str) -> Timeouts {
+        let text = read_file(&self.client_files(user).java).unwrap_or_default();
+        if String::from_utf8_lossy(&text).contains(JAVA_PRODUCER) { Timeouts::ForProducer } else { Timeouts::OfLibrary }
+    }
+
     /// Fails unless this directory has a usable CA.
     pub fn require_authority(&self) -> Result<()> {
         self.open().map(drop)
