@@ -49,7 +49,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     /// The safety check. `powers_off`: the machine will power off, not reboot. The supervisor chooses `limit`.
-    Safety { powers_off: bool, limit: Duration },
+    Safety { powers_off: bool, is_step: bool, limit: Duration },
     /// Check whether other brokers can take over from this node's broker.
     Failover,
     /// The failover check for the broker of another node.
@@ -196,8 +196,8 @@ impl Child {
     }
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
-    pub(super) fn gate(&self, powers_off: bool, limit: Duration) -> SafetyOutcome {
-        match self.ask(Request::Safety { powers_off, limit }) {
+    pub(super) fn gate(&self, powers_off: bool, is_step: bool, limit: Duration) -> SafetyOutcome {
+        match self.ask(Request::Safety { powers_off, is_step, limit }) {
             Reply::Safety(outcome) => outcome,
             other => SafetyOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
         }

@@ -126,7 +126,7 @@ enum Wakeup {
     Signal(SignalRequest),
     ReloadChecked(Result<(), String>),
     Request(ControlRequest),
-    /// A task of long work has changed the shared documents.
+    /// Long work has changed the shared documents.
     Advanced,
     Jobs(Vec<JobResult>),
     /// A timeout that the node requested.

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use crate::checks::data_directories;
 use crate::config::Config;
+use crate::jvm::inputs::Inputs;
 use crate::jvm::pending::{Comparison, compare};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::load_in_phase;
 use crate::machine::node_release::{chosen_file, release_of};
 use crate::model::{NodeFacts, Role};
-use crate::plan::{Plan, make};
+use crate::plan::{Plan, ServiceSpec, make};
 
 use super::jobs::{JobResult, Jobs, Kind};
 
@@ -125,11 +126,7 @@ fn pending(loaded: &Config, stamps: &mut Stamps) -> (bool, Comparison) {
         let drop_ins = fs::read_dir(source.path.with_file_name("conf.d")).into_iter().flatten().flatten();
         paths.extend(drop_ins.map(|file| file.path()));
     }
-    let found = config.filter(|config| config.require_secrets().is_ok()).and_then(|config| {
-        let facts = host::facts(&config, &HostRoot::machine()).ok()?;
-        compare(&make(config, facts)).ok()
-    });
-    let mut found = found.unwrap_or_default();
+    let mut found = config.and_then(next_plan).and_then(|plan| compare(&plan).ok()).unwrap_or_default();
     paths.append(&mut found.paths);
     paths.sort();
     paths.dedup();
@@ -137,6 +134,22 @@ fn pending(loaded: &Config, stamps: &mut Stamps) -> (bool, Comparison) {
     let earlier = |path: &PathBuf| before.iter().find(|(known, _)| known == path).and_then(|(_, stamp)| *stamp);
     *stamps = paths.iter().map(|path| (path.clone(), earlier(path))).collect();
     (needs_reload, found)
+}
+
+fn next_plan(config: Config) -> Option<Plan> {
+    config.require_secrets().ok()?;
+    let facts = host::facts(&config, &HostRoot::machine()).ok()?;
+    Some(make(config, facts))
+}
+
+/// Whether all JVMs are known to restart with the settings, the files, the Java and the jars that they run with. Blocks.
+pub(super) fn restarts_unchanged(loaded: &Config) -> bool {
+    let Some(plan) = load_in_phase(&loaded.origin.source()).ok().and_then(next_plan) else { return false };
+    let Ok(Comparison { differences, tuning, started_with, .. }) = compare(&plan) else { return false };
+    let has_same_inputs = |spec: &ServiceSpec| {
+        Inputs::read(&plan, spec).identity().is_some_and(|it| started_with.contains(&(spec.role(), it)))
+    };
+    differences.is_empty() && tuning.is_empty() && plan.services.iter().all(has_same_inputs)
 }
 
 fn stamp(path: &Path) -> Option<(u64, i64, i64)> {

@@ -60,7 +60,7 @@ pub(super) struct Follower<W> {
     journal: Journal,
     clock: Clock,
     known: Mutex<Known<W>>,
-    /// A task has changed the documents, so the next one may be due.
+    /// The documents have changed, so the next task or step may be due.
     pub advanced: Notify,
 }
 

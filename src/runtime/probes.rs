@@ -208,8 +208,8 @@ impl Probes {
             Probe::Fetches { ask } => self.begin(kind, late, self.query_fetches(ask)),
             Probe::Fence { ask, session, exited, of } => self.begin(kind, late, self.fence(ask, session, exited, of)),
             Probe::Renew { ask, session } => self.begin(kind, late, self.renew(ask, session)),
-            Probe::Safety { ask, powers_off, limit } => {
-                self.begin(kind, None, self.check_safety(ask, powers_off, limit))
+            Probe::Safety { ask, powers_off, is_step, limit } => {
+                self.begin(kind, None, self.check_safety(ask, powers_off, is_step, limit))
             }
             Probe::Failover { ask } => {
                 let child = self.child.clone();

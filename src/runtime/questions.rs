@@ -1,5 +1,6 @@
-//! Lets this node answer a question of `apply` or `upgrade` as soon as it is asked. If the news of it is lost, the
-//! regular read of the shared documents finds it some seconds later. It also passes on `inquiries`.
+//! Lets this node answer a question of `apply` or `upgrade` as soon as it is asked, and learn of its turn in long work at
+//! once. If the news is lost, the regular read of the shared documents finds it some seconds later. It also passes on
+//! `inquiries`.
 //!
 //! Effects: a task that listens to the store, and a timer for each question.
 
@@ -13,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::apply::document::ApplyDoc;
-use crate::client::zookeeper::znode::INQUIRY;
+use crate::client::zookeeper::znode::{INQUIRY, ROLL};
 use crate::cluster::store::{Procedure, Store};
 use crate::config::Config;
 use crate::model::WorkKind;
@@ -52,18 +53,22 @@ impl QuestionWatch {
         };
         let listener = Arc::new(move |path: &str, text: &[u8]| match path {
             ApplyDoc::PATH => notice::<ApplyDoc>(&plan.config, text, &change),
+            ROLL => change.advanced.notify_one(),
             UpgradeDoc::PATH => notice::<UpgradeDoc>(&plan.config, text, &upgrade),
             _ => question_in(text).into_iter().for_each(|question| _ = inquiries.send(question)),
         });
-        let paths = [ApplyDoc::PATH, UpgradeDoc::PATH, INQUIRY];
+        let paths = [ApplyDoc::PATH, UpgradeDoc::PATH, ROLL, INQUIRY];
         self.listener.spawn(async move { store.listen(&paths, listener).await });
     }
 }
 
 fn notice<W: LongWork<Seen: Followed>>(config: &Config, text: &[u8], follower: &Arc<Follower<W::Seen>>) {
     let name = &config.this_node().name;
-    let task = W::parse(text).ok().and_then(|doc| doc.task(name, None));
-    let Some(question) = task.filter(|task| task.work == WorkKind::Check) else { return };
+    let Some(question) = W::parse(text).ok().and_then(|doc| doc.task(name, None)) else { return };
+    if question.work != WorkKind::Check {
+        // Any other task needs the proof of a regular read.
+        return follower.advanced.notify_one();
+    }
     let earlier_nodes = config.nodes.iter().take_while(|node| node.name != *name);
     let delay = earlier_nodes.map(|_| STAGGER).sum();
     let follower = Arc::clone(follower);

@@ -62,7 +62,7 @@ impl SafetyMetric {
         jobs.run(Kind::SafetyMetric, move |results| {
             let check = standing.unwrap_or_else(|| {
                 let at = rfc3339_millis(SystemTime::now());
-                let denials = match child.gate(false, SAFETY_LIMIT) {
+                let denials = match child.gate(false, false, SAFETY_LIMIT) {
                     SafetyOutcome::Allowed(_) => Vec::new(),
                     SafetyOutcome::Denied(denials) => denials,
                 };

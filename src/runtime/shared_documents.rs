@@ -30,7 +30,7 @@ use crate::machine::background::spawn_blocking;
 use crate::machine::node_release::{chosen_file, chosen_release};
 use crate::model::ChangeSeen;
 use crate::model::UpgradeSeen;
-use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepResult, TokenOutcome};
+use crate::model::{MarkOutcome, Presence, Remedy, SharedOutcome, StepNote, StepResult, TokenOutcome};
 use crate::plan::Plan;
 use crate::supervisor::policy::TOKEN_FRESH;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
@@ -40,6 +40,7 @@ use crate::upgrade::work::choose::{choose, may_enter};
 
 use super::child::Child;
 use super::event_loop::{Before, SuccessorCheck};
+use super::facts::restarts_unchanged;
 use super::follower::Follower;
 
 /// The time limit of a request to the topic.
@@ -62,6 +63,7 @@ pub enum SharedRequest {
     RecordStep {
         id: String,
         mark: StepResult,
+        note: StepNote,
     },
     Token {
         reason: String,
@@ -141,14 +143,19 @@ impl SharedDocuments {
                 Event::Lock { ask, outcome: self.take(SharedRequest::Lock { reason: reason.to_owned(), roll }).await }
             }
             Probe::Unlock { ask } => Event::Unlock { ask, outcome: self.change(SharedRequest::Unlock).await },
-            Probe::RecordStep { ask, id, result: mark } => {
+            Probe::RecordStep { ask, id, result: mark, mut note } => {
                 let check = Arc::clone(&self.check);
                 if mark == StepResult::Began
                     && let Ok(Err(reason)) = spawn_blocking(move || check(Before::Stop)).await
                 {
                     return Event::StepRecorded { ask, outcome: MarkOutcome::Refused(reason) };
                 }
-                let outcome = match self.send(SharedRequest::RecordStep { id, mark }).await {
+                if mark == StepResult::Began {
+                    let plan = Arc::clone(&self.plan);
+                    note.is_unchanged =
+                        matches!(spawn_blocking(move || restarts_unchanged(&plan.config)).await, Ok(true));
+                }
+                let outcome = match self.send(SharedRequest::RecordStep { id, mark, note }).await {
                     Ok(SharedReply::Recorded(outcome)) => outcome,
                     other => MarkOutcome::Unread(failure(other)),
                 };
@@ -289,8 +296,8 @@ impl SharedRequest {
                 SharedReply::Taken(store.take_lock(me?, &reason, &roll, limit).await)
             }
             SharedRequest::Unlock => done(store.release_lock(me?, limit).await),
-            SharedRequest::RecordStep { id, mark } => {
-                SharedReply::Recorded(record_step(store, config, me?, &id, &mark, limit).await)
+            SharedRequest::RecordStep { id, mark, note } => {
+                SharedReply::Recorded(record_step(store, config, me?, &id, &mark, &note, limit).await)
             }
             SharedRequest::Token { reason } => {
                 // A topic that is too slow for a write can still show that another node has the token.
@@ -320,14 +327,15 @@ async fn record_step(
     me: &NodeIdentity,
     id: &str,
     result: &StepResult,
+    note: &StepNote,
     limit: Duration,
 ) -> MarkOutcome {
     if *result != StepResult::Began {
-        return store.mark_roll(me, id, result, limit).await;
+        return store.mark_roll(me, id, result, note, limit).await;
     }
     let roll = match store.read_roll(limit).await {
         Ok(Some(roll)) if roll.id == id => roll,
-        Ok(_) => return store.mark_roll(me, id, result, limit).await,
+        Ok(_) => return store.mark_roll(me, id, result, note, limit).await,
         Err(error) => return MarkOutcome::Unread(error.to_string()),
     };
     match refusal_of_step(config, store, &roll).await {
@@ -336,7 +344,7 @@ async fn record_step(
         Err(error) => return MarkOutcome::Unread(error.to_string()),
     }
     let Some(release) = roll.release_of(&me.node).cloned() else {
-        return store.mark_roll(me, id, result, limit).await;
+        return store.mark_roll(me, id, result, note, limit).await;
     };
     if let Some((config, migration)) = release.migration.clone().map(|migration| (config.clone(), migration))
         && let Ok(Err(reason)) = spawn_blocking(move || logins::check_step(&config, &migration)).await
@@ -350,7 +358,7 @@ async fn record_step(
     if let Err(error) = choose(config, Some(release)).await {
         return MarkOutcome::Refused(format!("cannot write {}: {error}", chosen_file(config).display()));
     }
-    let outcome = store.mark_roll(me, id, result, limit).await;
+    let outcome = store.mark_roll(me, id, result, note, limit).await;
     if matches!(outcome, MarkOutcome::Refused(_)) {
         // If this fails too, the node uses the new release after its next restart, which does no harm.
         let _ = choose(config, before).await;

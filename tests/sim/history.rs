@@ -238,7 +238,7 @@ impl World {
                 hold!(the_lock_is_never_requested_after_a_denial(permission));
             }
             Action::Probe(Probe::Unlock { .. }) => (permission.unlocking, permission.held) = (true, None),
-            Action::Probe(Probe::RecordStep { ask, id, result }) => {
+            Action::Probe(Probe::RecordStep { ask, id, result, .. }) => {
                 permission.step_ask = (*result == StepResult::Began).then(|| (*ask, id.clone()));
             }
             Action::RestartInPlace if self.nodes[node].is_stopping() => {

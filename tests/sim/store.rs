@@ -145,11 +145,11 @@ impl World {
                 let text = lock.release(Some(&machine), &node).map(|(doc, _)| doc.render());
                 (Document::Lock, text, Event::Unlock { ask, outcome: Ok(()) })
             }
-            Probe::RecordStep { ask, id, result } => {
+            Probe::RecordStep { ask, id, result, note } => {
                 let roll = self.store.roll.as_ref().ok_or(String::from("there is no rolling restart"));
                 let (text, outcome) = match roll.and_then(|it| it.record(&node, &id, &result, &boot, &instance, EPOCH))
                 {
-                    Ok(doc) => (Some(doc.render()), MarkOutcome::Marked),
+                    Ok(doc) => (Some(doc.with_note(&node, &note).render()), MarkOutcome::Marked),
                     Err(error) => (None, MarkOutcome::Refused(error)),
                 };
                 (Document::Roll, text, Event::StepRecorded { ask, outcome })
@@ -251,8 +251,16 @@ impl World {
         let mut view = self.cluster_view(node);
         view.unread.extend(fails.then(|| "the topics could not be read".into()));
         let (node, broker, settle) = (name(node), Some(broker_id(node)), to_duration(self.schedule.settle));
-        let policy =
-            SafetyPolicy { node, broker, headroom: 0, settle, strict: false, config: CONFIG.into(), powers_off: false };
+        let policy = SafetyPolicy {
+            node,
+            broker,
+            headroom: 0,
+            settle,
+            is_step: false,
+            strict: false,
+            config: CONFIG.into(),
+            powers_off: false,
+        };
         verdict::judge(&view, &policy).outcome()
     }
 
@@ -283,9 +291,17 @@ impl World {
         }
         for other in self.others(node) {
             let presence = self.store.presences[other].as_ref().map(|znode| {
-                let Presence { healthy, status, powers_off, .. } = znode.presence.clone();
+                let Presence { healthy, status, powers_off, is_steady, .. } = znode.presence.clone();
                 let lasting = to_duration(self.zookeeper_time().saturating_sub(znode.changed));
-                PresenceSeen { healthy, status, lasting, powers_off, version: String::new(), config: CONFIG.into() }
+                PresenceSeen {
+                    healthy,
+                    status,
+                    lasting,
+                    powers_off,
+                    is_steady,
+                    version: String::new(),
+                    config: CONFIG.into(),
+                }
             });
             view.nodes.push(NodeSeen { node: name(other), presence, powered_off: false });
         }

@@ -79,6 +79,7 @@ impl World {
             gate_limit: to_duration(self.schedule.gate_limit),
             power_off_limit: to_duration(20 * SEC),
             settle: to_duration(self.schedule.settle),
+            is_settle_set: true,
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
             leaving: Vec::new(),

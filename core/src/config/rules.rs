@@ -67,6 +67,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
         bootstrap: Vec::new(),
         origin: super::Origin::default(),
     };
+    config.reboot.is_settle_set = !files.line(&["reboot", "settle"]).is_empty();
     ensemble(files, &mut config)?;
     times(files, &config)?;
     properties::each_node(files, &mut config, &tables.node)?;

@@ -482,6 +482,9 @@ pub struct RebootConfig {
     /// How long the cluster must be healthy before and after a reboot.
     #[serde(deserialize_with = "notation::span::<0, { 24 * HOUR }, _>")]
     pub settle: Duration,
+    /// The operator has set `settle`, so it also applies to each step of a rolling restart.
+    #[serde(skip)]
+    pub is_settle_set: bool,
     /// Also deny a reboot if a partition or the quorum was set up without a spare replica or member.
     pub strict: bool,
 }

@@ -52,6 +52,10 @@ pub struct Presence {
     /// Nodes that this node has found dead: neither their machine nor their supervisor responds.
     #[serde(default)]
     pub silent: Vec<NodeName>,
+    /// A step of a rolling restart need not wait for this node, however young this state is: its JVMs have passed their
+    /// own step, or have worked for `[reboot] settle` before a reload or an election.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_steady: bool,
     /// The switch that turns the watchdog off on this node alone. The runtime adds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_off: Option<WatchdogOff>,
@@ -330,7 +334,30 @@ pub enum RollTask {
         new_runs_from: Option<u64>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         services: Vec<Role>,
+        caution: Caution,
     },
+}
+
+/// How closely a node is watched under load before its step of a rolling restart is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Caution {
+    /// No JVM has stopped.
+    None,
+    /// Its JVMs run as before, or as those of an earlier step.
+    Brief,
+    /// It is the first to try something new, or this rolling restart has had trouble.
+    Full,
+}
+
+/// What a node adds to the result of its step, for the [`Caution`] of this step and the later ones.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepNote {
+    /// The safety check has held the step up, or the node has failed again after it.
+    pub has_had_trouble: bool,
+    /// At the beginning: the roles whose JVMs restart.
+    pub roles: Vec<Role>,
+    /// They restart with the same settings, Java and jars. The runtime adds it.
+    pub is_unchanged: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -243,7 +243,7 @@ fn detail(step: &roll::Step, verb: RollVerb, online: &[OnlineNode]) -> String {
     match &step.state {
         _ if !node.seen.healthy => node.seen.status.clone(),
         StepState::Began { life, .. } if *life == node.life => format!("about to {verb}"),
-        StepState::Began { .. } => "healthy, waiting for the time in [reboot] settle".to_owned(),
+        StepState::Began { .. } => "healthy, and watched under load".to_owned(),
         _ => format!("next, when it is safe to {verb} (kafka-node why on that node has details)"),
     }
 }

@@ -1,11 +1,10 @@
 //! The exchange with the other nodes. The node publishes its presence (its health, and a machine that it has found
 //! dead), and reads the documents that all nodes share: the maintenance lock, the rolling restart, and an order to stop
 //! all nodes. `Supervisor::advance` calls it after every event. This node's step in a rolling restart is in
-//! `roll_step`.
+//! `roll_step`, and `settling` tells when it is back.
 //!
 //! # Invariants
-//! - The node releases the lock only when it has been healthy for `[reboot] settle`, and has no step of a rolling
-//!   restart left to finish.
+//! - The node releases the lock only when it is back, and has no step of a rolling restart left to finish.
 //! - Preferred leaders are elected before the lock is released, never after.
 //! - An order to stop all nodes that existed when this supervisor started is not followed: the cluster has been down
 //!   since.
@@ -13,8 +12,8 @@
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, Binds, LockSeen, Moment, Notice, Presence, ReadinessLevel, Role, Roles, RollTask, RunId, SharedOutcome,
-    SharedState, StopCause,
+    Automatic, Binds, LockSeen, Moment, Notice, Presence, Role, Roles, RollTask, RunId, SharedOutcome, SharedState,
+    StopCause, WaitReason,
 };
 
 use super::down_request::{DownRequest, Purpose};
@@ -34,6 +33,8 @@ use super::stop::After;
 pub(super) struct ClusterSync {
     /// Publishes this node's presence and reads the shared documents.
     pub(super) exchange: PollTimer,
+    /// The documents have changed while a read was under way, which may have missed that.
+    has_news: bool,
     /// The presence that this node published last.
     published: Option<Presence>,
     /// The shared documents as last read.
@@ -45,17 +46,10 @@ pub(super) struct ClusterSync {
     /// The number of an order to stop all nodes that was read once. In KRaft mode the node follows it at the next read:
     /// a node that stops sooner may break the quorum before the others have read the order.
     read_once: Option<i64>,
-    /// Since when this node has been healthy.
-    healthy_since: Option<Moment>,
     /// Polls the release of the lock; idle if the lock is not being released.
     pub(super) unlock: PollTimer,
     /// The machine powers off, according to the request to go down.
     pub(super) powers_off: bool,
-    /// Polls the election of preferred leaders, which moves back the leaderships that this node lost when it went down.
-    /// This happens before the lock is released, because the election would collide with the next node's stop.
-    elect: PollTimer,
-    /// The election has no leadership left to move back.
-    elected: bool,
     /// The supervisor has logged that this node holds the lock.
     pub(super) lock_announced: bool,
     /// The runs that this supervisor adopted: a restart that was begun after one of them started has not happened.
@@ -65,16 +59,6 @@ pub(super) struct ClusterSync {
 impl ClusterSync {
     pub(super) fn new(now: Moment, adopted: Vec<(Roles, RunId)>) -> ClusterSync {
         ClusterSync { exchange: PollTimer::due(now), adopted, ..ClusterSync::default() }
-    }
-
-    /// How long this node has been healthy.
-    pub(super) fn healthy_for(&self, now: Moment) -> Duration {
-        self.healthy_since.map_or(Duration::ZERO, |since| now.since(since))
-    }
-
-    /// Whether this node is healthy, and has been for `settle`, which may be zero.
-    fn has_settled(&self, now: Moment, settle: Duration) -> bool {
-        self.healthy_since.is_some_and(|since| now.since(since) >= settle)
     }
 
     /// Whether this node holds the lock, as last read.
@@ -87,7 +71,7 @@ impl Supervisor {
     /// What this node reports to the others. `healthy` means that they can rely on this node.
     fn presence(&self) -> Presence {
         let stopping = self.leaving.stop().is_some();
-        let healthy = !stopping && !self.disks.any_stalled() && self.reaches(ReadinessLevel::InSync);
+        let healthy = self.settling.is_healthy();
         let status = if healthy {
             String::new()
         } else if stopping {
@@ -104,7 +88,9 @@ impl Supervisor {
         // Without a session in the presence, no other node can fence this one.
         let session = if self.acts(Automatic::FenceDeadMachine) { self.session() } else { None };
         let silent = self.machines.dead().into_iter().cloned().collect();
-        Presence { healthy, status, powers_off: self.cluster.powers_off, session, silent, ..Presence::default() }
+        let powers_off = self.cluster.powers_off;
+        let is_steady = self.is_steady();
+        Presence { healthy, status, powers_off, session, silent, is_steady, ..Presence::default() }
     }
 
     /// The number of the order to stop all nodes that is older than this supervisor, while that order is stored.
@@ -113,16 +99,17 @@ impl Supervisor {
         self.cluster.first_order?.filter(|first| *first == stored)
     }
 
-    /// Reads the shared documents now, because this node has changed them.
+    /// Reads the shared documents now, because they have changed.
     pub fn read_documents(&mut self, now: Moment) {
+        self.cluster.has_news |= self.cluster.exchange.sent_at().is_some();
         self.cluster.exchange.bring_forward(now);
     }
 
     /// Does what is due in the exchange with the other nodes.
     pub(super) fn sync_with_cluster(&mut self, now: Moment) {
         self.cluster.powers_off |= self.leaving.request().is_some_and(|request| request.powers_off);
+        self.note_health(now);
         let presence = self.presence();
-        self.cluster.healthy_since = presence.healthy.then(|| self.cluster.healthy_since.unwrap_or(now));
         if self.cluster.published.as_ref().is_some_and(|published| *published != presence) {
             self.cluster.exchange.bring_forward(now);
         }
@@ -206,6 +193,9 @@ impl Supervisor {
             self.follow_stopped_nodes(now);
             return;
         };
+        if std::mem::take(&mut self.cluster.has_news) {
+            self.cluster.exchange.bring_forward(now);
+        }
         self.follow_order(now, &shared);
         let current_roll = match &shared.roll {
             RollTask::Rest => "",
@@ -249,7 +239,7 @@ impl Supervisor {
                     self.handle_stop(now, StopCause::ClusterStop);
                 }
             }
-            Some(_) if initial_order == order && self.cluster.has_settled(now, self.out.policy.settle) => {
+            Some(_) if initial_order == order && self.settling.has_settled(now, self.out.policy.settle) => {
                 self.out.act(Action::WithdrawClusterStop);
             }
             Some(_) | None => {}
@@ -265,45 +255,14 @@ impl Supervisor {
             return self.cluster.unlock.schedule(now + LOCK_AGAIN);
         }
         self.cluster.unlock.stop();
-        self.cluster.elected = false;
+        self.settling.note_unlock();
         if let Some(shared) = &mut self.cluster.shared {
             shared.lock = LockSeen::Free;
         }
         self.cluster.exchange.bring_forward(now);
-        if std::mem::take(&mut self.cluster.lock_announced) || self.cluster.healthy_since.is_some() {
+        if std::mem::take(&mut self.cluster.lock_announced) || self.settling.is_healthy() {
             self.out.say(Notice::LockReleased);
         }
-    }
-
-    /// Handles the election of preferred leaders. If some `moved`, there may be more. If none moved or the election
-    /// failed, Kafka's own leader balancing does the rest later.
-    pub(super) fn handle_elect(&mut self, ask: u64, moved: bool) {
-        if self.cluster.elect.is_answer(ask) {
-            self.cluster.elect.stop();
-            self.cluster.elected = !moved;
-            if moved {
-                let text = "partitions have got their preferred leaders back".to_owned();
-                self.out.say(Notice::Acted { action: Automatic::ElectPreferredLeaders, text });
-            }
-        }
-    }
-
-    /// Whether this node has been healthy for `[reboot] settle`, and leads its preferred partitions again. Starts the
-    /// election of preferred leaders if needed.
-    pub(super) fn is_back(&mut self, now: Moment) -> bool {
-        if !self.cluster.has_settled(now, self.out.policy.settle) {
-            self.cluster.elect.stop();
-            self.cluster.elected = false;
-            return false;
-        }
-        if self.cluster.elected || !self.out.policy.roles.kafka || !self.acts(Automatic::ElectPreferredLeaders) {
-            return true;
-        }
-        self.cluster.elect.start(now);
-        if let Some(ask) = self.cluster.elect.ask(now, &mut self.out) {
-            self.out.probe(Probe::Elect { ask });
-        }
-        false
     }
 
     /// Releases the lock once the node is healthy and nothing else needs the lock.
@@ -318,10 +277,10 @@ impl Supervisor {
         }
     }
 
-    /// How long this node has been healthy, if it holds the lock and is not going down.
-    pub(super) fn lock_held(&self, now: Moment) -> Option<Duration> {
+    /// What this node waits for, if it holds the lock and is not going down.
+    pub(super) fn lock_held(&self, now: Moment) -> Option<WaitReason> {
         let stays = matches!(self.leaving, Leaving::Staying | Leaving::Step(_));
-        (self.cluster.holds_lock() && stays).then(|| self.cluster.healthy_for(now))
+        (self.cluster.holds_lock() && stays).then(|| self.settling.reason(now, self.out.policy.settle))
     }
 
     /// When [`Supervisor::sync_with_cluster`] next has something to do by time alone.
@@ -332,24 +291,9 @@ impl Supervisor {
             cluster.exchange.wakeup(),
             cluster.unlock.wakeup(),
             // Needed again only if the lock is still to be released.
-            cluster.elect.wakeup().filter(later),
-            cluster.healthy_since.map(|since| since + self.out.policy.settle).filter(later),
+            self.settling.wakeup(self.out.policy.settle, later),
             self.leaving.step().and_then(RollStep::wakeup),
             self.leaving.request().and_then(|request| request.wakeup(!cluster.unlock.is_idle())),
         ])
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn without_a_settle_time_a_node_must_still_be_healthy() {
-        let now = Moment::default();
-        let mut cluster = ClusterSync::new(now, Vec::new());
-        assert!(!cluster.has_settled(now, Duration::ZERO));
-        cluster.healthy_since = Some(now);
-        assert!(cluster.has_settled(now, Duration::ZERO));
     }
 }

@@ -40,6 +40,12 @@ use super::stop::After;
 const SAFETY_MARGIN: Duration = Duration::from_secs(2);
 const SHORTEST_GATE: Duration = Duration::from_millis(3500);
 
+/// A step asks this often at first: the node before it releases the lock just after it has recorded its result.
+const STEP_AGAIN: Duration = Duration::from_millis(500);
+const HANDOVER: Duration = Duration::from_secs(3);
+/// Any fault of another node holds a step up for `[reboot] settle`, and a handover for far less than this.
+const HELD_UP: Duration = Duration::from_secs(30);
+
 /// A request to go down; see the head of this file.
 #[derive(Debug)]
 pub(super) struct DownRequest {
@@ -105,6 +111,10 @@ impl DownRequest {
         }
     }
 
+    fn is_step(&self) -> bool {
+        matches!(self.purpose, Purpose::Step { .. })
+    }
+
     fn enter(&mut self, at: Moment, phase: Phase) {
         self.phase = phase;
         self.timer.schedule(at);
@@ -154,7 +164,7 @@ impl Supervisor {
                 let left = request.until.map_or(SAFETY_LIMIT, |until| until.since(now).saturating_sub(SAFETY_MARGIN));
                 let limit = left.clamp(SHORTEST_GATE, SAFETY_LIMIT);
                 request.timer.allow(limit);
-                Probe::Safety { ask, powers_off, limit }
+                Probe::Safety { ask, powers_off, is_step: request.is_step(), limit }
             }
             Phase::Lock => {
                 // Users see this reason.
@@ -206,7 +216,8 @@ impl Supervisor {
             SafetyOutcome::Allowed(_) => request.enter(now, Phase::Lock),
             SafetyOutcome::Denied(denials) => {
                 // A stop must have time left to ask again.
-                let pause = request.timer.paced(now, SAFETY_INTERVAL);
+                let is_handover = request.is_step() && now.since(request.since) < HANDOVER;
+                let pause = request.timer.paced(now, if is_handover { STEP_AGAIN } else { SAFETY_INTERVAL });
                 let most = request.until.map_or(pause, |until| until.since(now) / 2).max(SAFETY_INTERVAL);
                 self.deny_request(now, denials, pause.min(most));
             }
@@ -280,7 +291,8 @@ impl Supervisor {
                 (roll, verb, services, Stage::Record(StepResult::Began, PollTimer::due(now)))
             }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, services, stage });
+        let was_held_up = now.since(request.since) >= HELD_UP;
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up });
     }
 }
 

@@ -10,8 +10,8 @@ use crate::model::{
     ExitStatus, FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, Need,
     NodeName, NodeState, Notice, OthersSeen, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer,
     QuorumRole, RegistrationOutcome, Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId,
-    SharedOutcome, SlowDisk, SpawnFailure, StalledDirectory, StepResult, StopCause, SystemOutcome, TokenOutcome,
-    VoteOutcome, WaitReason, WatchdogOff,
+    SharedOutcome, SlowDisk, SpawnFailure, StalledDirectory, StepNote, StepResult, StopCause, SystemOutcome,
+    TokenOutcome, VoteOutcome, WaitReason, WatchdogOff,
 };
 
 use super::fetches::FetchReport;
@@ -227,8 +227,8 @@ pub enum Probe {
     /// health (`presence`).
     SharedState { ask: u64, presence: Presence },
     /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The
-    /// check may take `limit`, in place of [`PROBE_LIMIT`].
-    Safety { ask: u64, powers_off: bool, limit: Duration },
+    /// check may take `limit`, in place of [`PROBE_LIMIT`]. `is_step`: for a step of a rolling restart.
+    Safety { ask: u64, powers_off: bool, is_step: bool, limit: Duration },
     /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
     Lock { ask: u64, reason: &'static str, roll: String },
     /// Release the maintenance lock, if this node holds it.
@@ -237,7 +237,7 @@ pub enum Probe {
     /// forbid it.
     Elect { ask: u64 },
     /// Record this result of this node's step in a rolling restart.
-    RecordStep { ask: u64, id: String, result: StepResult },
+    RecordStep { ask: u64, id: String, result: StepResult, note: StepNote },
     /// Check whether the whole machine is about to go down.
     System { ask: u64 },
     /// Check whether this program can restart in place with the current program file and configuration.

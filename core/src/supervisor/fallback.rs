@@ -337,6 +337,6 @@ impl Supervisor {
     }
 }
 
-fn restarts(services: &[Role], service: &Service) -> bool {
+pub(super) fn restarts(services: &[Role], service: &Service) -> bool {
     services.is_empty() || services.iter().any(|role| service.roles.has(*role))
 }

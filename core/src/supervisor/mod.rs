@@ -31,6 +31,7 @@ mod roll_step;
 mod room;
 mod running;
 mod service;
+mod settling;
 mod shutdown;
 mod status;
 mod stop;

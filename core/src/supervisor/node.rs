@@ -22,6 +22,7 @@ use super::policy::{ENSEMBLE_INTERVAL, LATE_TOLERANCE, LOCAL_QUORUM_PATIENCE, Po
 use super::poll_timer::{Poll, PollTimer, earliest};
 use super::roll_step::Comeback;
 use super::service::{Context, Level, Run, Service, State};
+use super::settling::Settling;
 use super::shutdown::Shutdown;
 use super::stop::Quorum;
 use super::vote::Vote;
@@ -70,6 +71,7 @@ pub struct Supervisor {
     pub(super) last_advance: Moment,
     /// The exchange with the other nodes.
     pub(super) cluster: ClusterSync,
+    pub(super) settling: Settling,
     /// Whether this node is about to go down, and in which phase.
     pub(super) leaving: Leaving,
     /// Whether the machine goes down.
@@ -137,6 +139,7 @@ impl Supervisor {
             episode: None,
             taken_out: None,
             returns: Returns::default(),
+            settling: Settling::new(now, past, out.policy.settle),
             machines: others,
             fetches: Fetches::default(),
             last_advance: now,

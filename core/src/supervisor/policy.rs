@@ -55,6 +55,8 @@ pub struct Policy {
     pub power_off_limit: Duration,
     /// How long the node must be healthy before it releases the cluster's lock.
     pub settle: Duration,
+    /// The operator has chosen `settle`, so no step of a rolling restart is watched for less.
+    pub is_settle_set: bool,
     /// Every other node, in the configuration's order.
     pub others: Vec<NodeName>,
     /// How long the sessions of the broker's last run are renewed, because it should lead after a power cut.
@@ -339,6 +341,7 @@ impl Policy {
             gate_limit: config.stop.gate_limit,
             power_off_limit: config.stop.power_off_limit,
             settle: config.reboot.settle,
+            is_settle_set: config.reboot.is_settle_set,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
             renews_for: None,
             leaving: config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect(),

@@ -7,13 +7,13 @@
 //! Rest --Begin--> Check --usable--> DownRequest --allowed--> Record(Began) --Marked--> Ordered --> the next supervisor, or the next boot
 //!   ^               |                                              |                   |
 //!   |               '--unusable--> Record(Failed) <----------------+-- still running --'
-//!   '--- Record(Done) <--- healthy for `settle` --- Finish, read by the next supervisor or after the boot
+//!   '--- Record(Done) <--- healthy under load ----- Finish, read by the next supervisor or after the boot
 //! ```
 //! # Invariants
 //! - If the beginning of a step could not be recorded, the node asks the gate again, because the gate's earlier
 //!   permission is outdated.
-//! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy for
-//!   `settle` afterwards.
+//! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy under
+//!   load afterwards (`settling`).
 //! - If a step was begun but the node did not go down, whatever crashed in between, the node repeats it once, and only
 //!   once.
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
@@ -22,11 +22,12 @@ use std::time::Duration;
 
 use crate::model::{
     Automatic, Binds, Denial, MarkOutcome, Moment, Notice, ProcessState, Progress, ReadinessLevel, Role, Roles,
-    RollTask, RollVerb, RunId, SafetyOutcome, StepResult,
+    RollTask, RollVerb, RunId, SafetyOutcome, StepNote, StepResult,
 };
 
 use super::down_request::{DownRequest, Purpose};
 use super::event::{Action, Probe};
+use super::fallback::restarts;
 use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{LOCK_AGAIN, PROGRESS_BYTES, REBOOT_PATIENCE, RETURN_LIMIT};
@@ -47,6 +48,8 @@ pub(super) struct RollStep {
     /// The roles whose JVMs a restart stops; empty for all JVMs.
     pub(super) services: Vec<Role>,
     pub(super) stage: Stage,
+    /// The safety check has denied it for long.
+    pub(super) was_held_up: bool,
 }
 
 #[derive(Debug)]
@@ -122,7 +125,7 @@ impl Supervisor {
                 );
                 (id, verb, services, Some(StepResult::Failed(reason)))
             }
-            RollTask::Finish { id, verb, services, this_boot, tries, new_runs_from, .. } => {
+            RollTask::Finish { id, verb, services, this_boot, tries, new_runs_from, caution, .. } => {
                 let has_not_happened = match verb {
                     RollVerb::Restart => {
                         let is_old = |run: RunId| new_runs_from.is_none_or(|first| run.0 < first);
@@ -146,7 +149,7 @@ impl Supervisor {
                     None
                 } else if let Some(failure) = self.failed_settings(verb, &services) {
                     Some(StepResult::Failed(failure))
-                } else if self.is_back(now) {
+                } else if self.has_passed_watch(now, caution) {
                     Some(StepResult::Done)
                 } else if now.since(self.comeback.progressed) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
@@ -167,7 +170,7 @@ impl Supervisor {
                 Stage::Check(PollTimer::due(now))
             }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, services, stage });
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up: false });
         self.advance_step(now);
     }
 
@@ -180,7 +183,8 @@ impl Supervisor {
     }
 
     fn advance_step(&mut self, now: Moment) {
-        let Some(RollStep { id, verb, stage, .. }) = self.leaving.step_mut() else { return };
+        let has_had_trouble = self.has_had_trouble();
+        let Some(RollStep { id, verb, services, stage, was_held_up }) = self.leaving.step_mut() else { return };
         match stage {
             Stage::Check(timer) => {
                 if let Some(ask) = timer.ask(now, &mut self.out) {
@@ -194,7 +198,13 @@ impl Supervisor {
                 if lost && *result == StepResult::Began {
                     return self.request_step(now + LOCK_AGAIN);
                 }
-                self.out.probe(Probe::RecordStep { ask, id: id.clone(), result: result.clone() });
+                // Before its step, this supervisor may have run for months.
+                let has_had_trouble = if *result == StepResult::Began { *was_held_up } else { has_had_trouble };
+                let has_role =
+                    |role: &Role| self.jvms.iter().any(|jvm| jvm.roles.has(*role) && restarts(services, jvm));
+                let roles = Vec::from_iter(Role::ALL.into_iter().filter(has_role));
+                let note = StepNote { has_had_trouble, roles, is_unchanged: false };
+                self.out.probe(Probe::RecordStep { ask, id: id.clone(), result: result.clone(), note });
             }
             Stage::Ordered { since } if now.since(*since) < REBOOT_PATIENCE => {}
             // The reboot that the user requested did not happen. The node releases the lock once it is healthy.
@@ -236,7 +246,7 @@ impl Supervisor {
     /// Handles the answer to a recorded result.
     pub(super) fn handle_step_recorded(&mut self, now: Moment, ask: u64, outcome: MarkOutcome) {
         let may_reboot = self.acts(Automatic::OrderedReboot);
-        let Some(RollStep { id, verb, services, stage }) = self.leaving.step_mut() else { return };
+        let Some(RollStep { id, verb, services, stage, .. }) = self.leaving.step_mut() else { return };
         let (id, verb, services) = (id.clone(), *verb, services.clone());
         let Stage::Record(result, timer) = stage else { return };
         if !timer.is_answer(ask) {
@@ -250,7 +260,7 @@ impl Supervisor {
             // It was switched while the node waited for the safety check.
             (MarkOutcome::Marked, StepResult::Began) if verb == RollVerb::Reboot && !may_reboot => {
                 let stage = self.refuse_reboot(now, &id);
-                self.leaving = Leaving::Step(RollStep { id, verb, services, stage });
+                self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up: false });
                 return;
             }
             (MarkOutcome::Marked, StepResult::Began) => {

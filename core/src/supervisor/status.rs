@@ -120,8 +120,8 @@ impl Supervisor {
         let role = if self.out.policy.roles.kafka { Role::Kafka } else { self.jvms.quorum() };
         if let Some(request) = self.leaving.request() {
             list.push(Waiting { role, reason: request.reason(now) });
-        } else if let Some(healthy_for) = self.lock_held(now) {
-            list.push(Waiting { role, reason: WaitReason::LockHeld { healthy_for, settle: self.out.policy.settle } });
+        } else if let Some(reason) = self.lock_held(now) {
+            list.push(Waiting { role, reason });
         }
         let awaited = self.cluster.shared.iter().flat_map(|shared| &shared.awaited);
         list.extend(awaited.map(|awaited| Waiting { role, reason: WaitReason::ResumeAwaited(*awaited) }));

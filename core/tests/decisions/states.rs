@@ -63,6 +63,7 @@ fn policy(roles: Roles, other_member: Option<Role>, gate: Gate) -> Policy {
         gate_limit: Duration::from_secs(900),
         power_off_limit: Duration::from_secs(20),
         settle: Duration::from_secs(60),
+        is_settle_set: false,
         others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
         leaving: Vec::new(),
         election_turn: None,

@@ -26,8 +26,19 @@ pub async fn check_safety(
     powers_off: bool,
     limit: Duration,
 ) -> Verdict {
+    check_safety_by(&SafetyPolicy::of(config, powers_off), config, store, me, limit).await
+}
+
+/// [`check_safety`] by another `policy`.
+pub(crate) async fn check_safety_by(
+    policy: &SafetyPolicy,
+    config: &Config,
+    store: &Store,
+    me: Option<&NodeIdentity>,
+    limit: Duration,
+) -> Verdict {
     let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
-    let mut verdict = judge(&view, &SafetyPolicy::of(config, powers_off));
+    let mut verdict = judge(&view, policy);
     add_lock(&mut verdict, config, me, lock);
     verdict
 }

@@ -52,7 +52,7 @@ use crate::client::zookeeper::znode::{LOCK, ROLL};
 use crate::config::{ClusterKind, Config};
 use crate::machine::background::{Boxed, unboxed};
 use crate::model::{
-    ActionMode, BrokerId, LOCK_FOR_POWER_OFF, MarkOutcome, NodeName, StepResult, TOKEN_WITHHELD, TokenOutcome,
+    ActionMode, BrokerId, LOCK_FOR_POWER_OFF, MarkOutcome, NodeName, StepNote, StepResult, TOKEN_WITHHELD, TokenOutcome,
 };
 
 use super::documents::error::DocumentError;
@@ -363,12 +363,14 @@ impl Store {
         identity: &NodeIdentity,
         id: &str,
         mark: &StepResult,
+        note: &StepNote,
         limit: Duration,
     ) -> MarkOutcome {
         let at = wall_clock();
-        let marked = self.with_roll(limit, |doc| match doc {
-            Some(doc) => doc.record(&identity.node, id, mark, &identity.boot, &identity.life, &at),
-            None => Err("there is no rolling restart".to_owned()),
+        let marked = self.with_roll(limit, |doc| {
+            let doc = doc.ok_or("there is no rolling restart")?;
+            let recorded = doc.record(&identity.node, id, mark, &identity.boot, &identity.life, &at)?;
+            Ok(recorded.with_note(&identity.node, note))
         });
         match marked.await {
             Ok(_) => MarkOutcome::Marked,

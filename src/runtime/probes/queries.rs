@@ -182,11 +182,12 @@ impl Probes {
         &self,
         ask: u64,
         powers_off: bool,
+        is_step: bool,
         limit: Duration,
     ) -> impl Future<Output = Event> + use<> {
         // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
         let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
-        let check = move || drop(sender.send(child.gate(powers_off, limit)));
+        let check = move || drop(sender.send(child.gate(powers_off, is_step, limit)));
         let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
         async move {
             let what = "kafka-node cannot start a thread".to_owned();

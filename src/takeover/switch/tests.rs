@@ -36,6 +36,7 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
         broker: Some(broker),
         headroom: 0,
         settle: std::time::Duration::ZERO,
+        is_step: false,
         strict: false,
         config: String::new(),
         powers_off: false,

@@ -25,7 +25,8 @@ fn the_commented_defaults_are_the_defaults_of_the_code() {
     let nodes = std::fs::read_to_string(in_repository("config/three-nodes.toml")).expect("the example exists");
     let bare = read_text(&nodes).expect("the example is accepted");
     let default = uncommented();
-    let full = read_text(&default).unwrap_or_else(|error| panic!("{error}"));
+    let mut full = read_text(&default).unwrap_or_else(|error| panic!("{error}"));
+    assert!(std::mem::take(&mut full.reboot.is_settle_set), "its comment says what the line itself changes");
     // The keys of a [[node]] count as they are written.
     assert_eq!(full, Config { fingerprint: full.fingerprint.clone(), ..bare });
 }

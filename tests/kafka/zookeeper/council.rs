@@ -8,7 +8,8 @@ use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::RollDoc;
 use kafka_node::cluster::store::Store;
 use kafka_node::model::{
-    LockSeen, NodeFacts, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepResult, TokenOutcome,
+    Caution, LockSeen, NodeFacts, NodeName, Presence, RollTask, RollVerb, SharedOutcome, SharedState, StepNote,
+    StepResult, TokenOutcome,
 };
 use kafka_node::upgrade::stages::document::UpgradeDoc;
 
@@ -26,6 +27,7 @@ fn well() -> Presence {
         powers_off: false,
         session: None,
         silent: Vec::new(),
+        is_steady: false,
         watchdog_off: None,
         facts: None,
     }
@@ -38,6 +40,7 @@ fn unwell() -> Presence {
         powers_off: false,
         session: None,
         silent: Vec::new(),
+        is_steady: false,
         watchdog_off: None,
         facts: None,
     }
@@ -238,7 +241,7 @@ async fn each_sees_its_turn_of_the_roll() {
         RollTask::Begin { id: id.clone(), verb, services: Vec::new() }
     );
     assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Rest);
-    one.mark_roll(&identity(1), "r1", &StepResult::Began, LIMIT).await;
+    one.mark_roll(&identity(1), "r1", &StepResult::Began, &StepNote::default(), LIMIT).await;
     let booted = NodeIdentity { boot: "boot-2".to_owned(), ..identity(1) };
     let finish = RollTask::Finish {
         id: id.clone(),
@@ -247,10 +250,11 @@ async fn each_sees_its_turn_of_the_roll() {
         this_life: false,
         tries: 1,
         new_runs_from: None,
+        caution: Caution::Brief,
         services: Vec::new(),
     };
     assert_eq!(exchange(&one, &booted, &well()).await.roll, finish);
-    one.mark_roll(&booted, "r1", &StepResult::Done, LIMIT).await;
+    one.mark_roll(&booted, "r1", &StepResult::Done, &StepNote::default(), LIMIT).await;
     assert_eq!(exchange(&one, &booted, &well()).await.roll, RollTask::Rest);
     assert_eq!(exchange(&two, &identity(2), &well()).await.roll, RollTask::Begin { id, verb, services: Vec::new() });
 }

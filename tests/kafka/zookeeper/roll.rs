@@ -4,7 +4,7 @@
 use kafka_node::cluster::documents::identity::NodeIdentity;
 use kafka_node::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node::cluster::store::{Store, StoreError};
-use kafka_node::model::{MarkOutcome, NodeName, RollVerb, StepResult};
+use kafka_node::model::{MarkOutcome, NodeName, RollVerb, StepNote, StepResult};
 
 use super::ensemble::{LIMIT, Room, store};
 use super::lock::identity;
@@ -18,7 +18,7 @@ fn plan(id: &str) -> RollDoc {
 }
 
 async fn mark(session: &Store, n: u32, mark: StepResult) -> MarkOutcome {
-    session.mark_roll(&identity(n), "r1", &mark, LIMIT).await
+    session.mark_roll(&identity(n), "r1", &mark, &StepNote::default(), LIMIT).await
 }
 
 async fn roll(session: &Store) -> RollDoc {
@@ -111,8 +111,14 @@ async fn a_step_that_another_life_began_and_did_not_do_is_begun_again_and_counte
     session.begin_roll(plan("r1"), LIMIT).await.expect("a roll");
     assert_eq!(mark(&session, 1, StepResult::Began).await, MarkOutcome::Marked);
     let next = NodeIdentity { life: "life-2".to_owned(), ..identity(1) };
-    assert_eq!(session.mark_roll(&next, "r1", &StepResult::Began, LIMIT).await, MarkOutcome::Marked);
+    assert_eq!(
+        session.mark_roll(&next, "r1", &StepResult::Began, &StepNote::default(), LIMIT).await,
+        MarkOutcome::Marked
+    );
     let step = roll(&session).await.steps.remove(0);
     assert!(matches!(&step.state, StepState::Began { life, tries: 2, .. } if life == "life-2"), "{step:?}");
-    assert_eq!(session.mark_roll(&next, "r1", &StepResult::Done, LIMIT).await, MarkOutcome::Marked);
+    assert_eq!(
+        session.mark_roll(&next, "r1", &StepResult::Done, &StepNote::default(), LIMIT).await,
+        MarkOutcome::Marked
+    );
 }

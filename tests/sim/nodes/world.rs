@@ -166,6 +166,8 @@ pub struct World {
     pub decisions: Decisions,
     /// The actions that only report, on all nodes.
     pub reporting: Vec<Automatic>,
+    /// A restart brings changed settings.
+    pub changes_settings: bool,
     pub now: Time,
     pub rng: Rng,
     pub hosts: Vec<Host>,
@@ -261,6 +263,7 @@ impl World {
             cluster: cluster.clone(),
             decisions: REAL,
             reporting: Vec::new(),
+            changes_settings: false,
             now: 0,
             rng: Rng::new(!seed),
             quorum: Quorum::default(),

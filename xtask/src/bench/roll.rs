@@ -31,9 +31,10 @@ pub struct Options {
     /// Stop the next node immediately after the leaders have moved back
     #[arg(long, requires = "leaders")]
     hasty: bool,
-    /// Seconds that the cluster must be healthy before the next node restarts ([reboot] settle)
-    #[arg(long, default_value_t = 5)]
-    settle: u64,
+    /// Seconds that the cluster must be healthy before the next node restarts (default: as kafka-node decides; with
+    /// --by-hand none)
+    #[arg(long)]
+    settle: Option<u64>,
     /// Broker properties to try, as KEY=VALUE
     #[arg(long)]
     property: Vec<String>,
@@ -44,20 +45,21 @@ pub struct Options {
 pub fn run(task: &Task, options: &Options) -> Result<()> {
     let pairs = options.property.iter().map(|text| text.split_once('=').context("a property is KEY=VALUE"));
     let properties = pairs.collect::<Result<Vec<_>>>()?;
-    let more = format!("\n[reboot]\nsettle = \"{}s\"\n", options.settle);
+    let more = options.settle.map(|seconds| format!("\n[reboot]\nsettle = \"{seconds}s\"\n")).unwrap_or_default();
     let spec = ClusterSpec { addresses: &THREE, heaps: ("256m", "512m"), properties: &properties, more: &more };
     let work = |cluster: &mut Cluster, load| measure(task, options, cluster, load);
     options.common.under_load(task, "roll", &spec, (PLAIN, MEMBERS), work)
 }
 
 fn measure(task: &Task, options: &Options, cluster: &mut Cluster, mut load: Load) -> Result<()> {
-    sleep(Duration::from_secs(options.settle))?;
     time_safety_check(task, cluster)?;
     load.quiet()?;
+    let began = Instant::now();
     let done = match options.by_hand {
         true => by_hand(task, options, cluster, &load.tools),
         false => by_verb(task, cluster),
     };
+    task.print(format!("roll: all nodes took {}", seconds(began.elapsed())));
     load.end(task, done)?;
     if let Some(seen) = cluster.metadata(None) {
         let home = |partition: &&Partition| partition.replicas.first() == Some(&partition.leader);
@@ -70,7 +72,7 @@ fn measure(task: &Task, options: &Options, cluster: &mut Cluster, mut load: Load
 /// Prints how long `kafka-node can-reboot` takes to say yes.
 fn time_safety_check(task: &Task, cluster: &Cluster) -> Result<()> {
     let mut runs = Vec::new();
-    wait(HEALTHY_LIMIT, "the safety check to pass", || {
+    wait(LIMIT, "the safety check to pass", || {
         let begun = Instant::now();
         if cluster.run_command(0, 30, &["can-reboot"])?.status.success() {
             runs.push(vec![("safety check, s", begun.elapsed().as_secs_f64())]);
@@ -85,7 +87,7 @@ fn time_safety_check(task: &Task, cluster: &Cluster) -> Result<()> {
 /// the benchmark does what a roll does: it restarts the controller last and moves leaders back after each node.
 /// Otherwise it restarts the nodes by number and does not move leaders back.
 fn by_hand(task: &Task, options: &Options, cluster: &mut Cluster, tools: &Tools) -> Result<()> {
-    let settle = Duration::from_secs(options.settle);
+    let settle = Duration::from_secs(options.settle.unwrap_or(0));
     let mut order: Vec<usize> = (0..cluster.nodes.len()).collect();
     if options.leaders {
         let controller = cluster.metadata(None).map_or(-1, |metadata| metadata.controller);

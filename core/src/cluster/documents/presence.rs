@@ -120,6 +120,8 @@ pub struct PresenceSeen {
     pub lasting: Duration,
     #[serde(default)]
     pub powers_off: bool,
+    #[serde(default)]
+    pub is_steady: bool,
     pub version: String,
     /// The fingerprint of the node's configuration.
     pub config: String,

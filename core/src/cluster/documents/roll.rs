@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::model::ObjectionCode;
-use crate::model::{Awaited, NodeName, Release, Role, RollTask, RollVerb, Span, StepResult, WorkCommand, since_1970};
+use crate::model::{
+    Awaited, Caution, NodeName, Release, Role, RollTask, RollVerb, Span, StepNote, StepResult, WorkCommand, since_1970,
+};
 
 use super::json::{self, ParseError, check_length, check_name};
 
@@ -41,6 +43,9 @@ pub struct RollDoc {
     /// The node that counts as the first one for that pause, if earlier steps restart no broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_broker: Option<String>,
+    /// A step has failed, was held up, or was followed by a further failure of its node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_had_trouble: bool,
     /// The start time, as RFC 3339 in UTC by the clock of the machine where the roll was started. Only shown to people.
     pub since: String,
     pub state: RollState,
@@ -104,6 +109,9 @@ pub struct Step {
     /// The roles whose JVMs a restart stops; empty for all JVMs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<Role>,
+    /// The roles whose JVMs may run differently from this step on; `None` if the node has not told.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changes: Option<Vec<Role>>,
 }
 
 /// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
@@ -173,7 +181,13 @@ impl RollDoc {
         for node in order {
             if !steps.iter().any(|step| step.node == node.as_str()) {
                 let node = node.as_str().to_owned();
-                steps.push(Step { node, state: StepState::Waiting, release: None, services: Vec::new() });
+                steps.push(Step {
+                    node,
+                    state: StepState::Waiting,
+                    release: None,
+                    services: Vec::new(),
+                    changes: None,
+                });
             }
         }
         let state = if steps.is_empty() { RollState::Done } else { RollState::Running };
@@ -186,6 +200,7 @@ impl RollDoc {
             examined: None,
             pause_after_first: None,
             first_broker: None,
+            has_had_trouble: false,
             since: since.to_owned(),
             state,
             steps,
@@ -243,7 +258,7 @@ impl RollDoc {
 
     /// What `node` has to do now; `boot` and `life` identify the current boot and the current start of the supervisor.
     pub fn task_of(&self, node: &NodeName, boot: &str, life: &str) -> RollTask {
-        let Some((at, step)) = self.step(node) else { return RollTask::Rest };
+        let Some((index, step)) = self.step(node) else { return RollTask::Rest };
         match &step.state {
             // This applies in every state of the roll: the node holds the lock for this step and must complete it.
             StepState::Began { boot: began_boot, life: began_life, at, tries } => RollTask::Finish {
@@ -254,12 +269,49 @@ impl RollDoc {
                 tries: *tries,
                 new_runs_from: new_runs_from(began_life, at),
                 services: step.services.clone(),
+                caution: self.caution(index),
             },
-            StepState::Waiting if self.state == RollState::Running && self.all_done(at) => {
+            StepState::Waiting if self.state == RollState::Running && self.all_done(index) => {
                 RollTask::Begin { id: self.id.clone(), verb: self.verb, services: step.services.clone() }
             }
             StepState::Waiting | StepState::Done { .. } | StepState::Failed { .. } => RollTask::Rest,
         }
+    }
+
+    /// The first node that changes a role has the full caution, so later nodes with that role need not.
+    fn caution(&self, index: usize) -> Caution {
+        let mut steps = self.steps.iter().take(index + 1).map(|step| step.changes.as_ref());
+        let own = steps.next_back().flatten();
+        let tried = Vec::from_iter(steps.flatten().flatten());
+        let is_tried = own.is_some_and(|roles| roles.iter().all(|role| tried.contains(&role)));
+        // In a migration, a reload starts and restarts controllers.
+        let has_release = self.steps.get(index).is_some_and(|step| step.release.is_some());
+        if self.verb == RollVerb::Reload && !has_release {
+            Caution::None
+        } else if is_tried && !self.has_had_trouble {
+            Caution::Brief
+        } else {
+            Caution::Full
+        }
+    }
+
+    /// The same roll with the `note` of `node`, whose result [`RollDoc::record`] has just recorded.
+    pub fn with_note(mut self, node: &NodeName, note: &StepNote) -> RollDoc {
+        // A reboot may bring another kernel. `apply` and `upgrade` restart only what they change.
+        let is_plain = self.verb == RollVerb::Restart && self.is_of_apply == Some(false);
+        let Some(index) = self.steps.iter().position(|step| step.node == node.as_str()) else { return self };
+        let step = &mut self.steps[index];
+        self.has_had_trouble |= match step.state {
+            StepState::Began { tries, .. } => {
+                let is_same = note.is_unchanged && is_plain && step.release.is_none();
+                step.changes = Some(if is_same { Vec::new() } else { note.roles.clone() });
+                // What holds up the first step has happened before this roll.
+                tries > 1 || (note.has_had_trouble && index > 0)
+            }
+            StepState::Done { .. } | StepState::Waiting => note.has_had_trouble,
+            StepState::Failed { .. } => true,
+        };
+        self
     }
 
     /// Returns the document with the `result` of `node` in the roll `id`, or the same document if the result is already
@@ -589,6 +641,7 @@ mod tests {
             tries: 1,
             new_runs_from: None,
             services: Vec::new(),
+            caution: Caution::Full,
         };
         assert_eq!(doc.task_of(&node(1), "boot", "life"), finish(true, true));
         assert_eq!(doc.task_of(&node(1), "boot", "next"), finish(true, false));
@@ -675,6 +728,38 @@ mod tests {
         let resumed = paused.resume().expect("resumed");
         assert_eq!(tasks(&resumed), ["rest", "begin"]);
         assert_eq!(resumed.resume(), Err("the rolling restart is already running".to_owned()));
+    }
+
+    /// The caution of each step, if the nodes begin with these notes.
+    fn cautions(mut doc: RollDoc, notes: &[StepNote]) -> Vec<Caution> {
+        let each = (1..).zip(notes).map(|(number, note)| {
+            let began = record(&doc, number, StepResult::Began).with_note(&node(number), note);
+            let began = RollDoc::parse(began.render().as_bytes()).expect("a roll");
+            doc = record(&began, number, StepResult::Done);
+            let RollTask::Finish { caution, .. } = began.task_of(&node(number), "boot", "next") else { panic!() };
+            caution
+        });
+        each.collect()
+    }
+
+    #[test]
+    fn the_first_node_that_changes_a_role_and_all_after_trouble_have_the_full_caution() {
+        use Caution::{Brief, Full};
+        let changed = |role| StepNote { roles: vec![role], ..StepNote::default() };
+        let same = StepNote { is_unchanged: true, ..changed(Role::Kafka) };
+        let held_up = StepNote { has_had_trouble: true, ..same.clone() };
+        let notes = [same.clone(), changed(Role::Controller), changed(Role::Kafka), changed(Role::Kafka)];
+        assert_eq!(cautions(plan(4), &notes), [Brief, Full, Full, Brief]);
+        assert_eq!(
+            cautions(plan(4), &[held_up.clone(), same.clone(), held_up, same.clone()]),
+            [Brief, Brief, Full, Full]
+        );
+        let notes = [same.clone(), same.clone()];
+        assert_eq!(cautions(RollDoc { verb: RollVerb::Reboot, ..plan(2) }, &notes), [Full, Brief]);
+        assert_eq!(cautions(RollDoc { is_of_apply: Some(true), ..plan(2) }, &notes), [Full, Brief]);
+        assert_eq!(cautions(RollDoc { verb: RollVerb::Reload, ..plan(2) }, &notes), [Caution::None; 2]);
+        let stopped = record(&plan(2), 1, failed()).with_note(&node(1), &same);
+        assert_eq!(cautions(stopped.resume().expect("resumed"), &notes), [Full, Full]);
     }
 
     fn pausing(nodes: usize) -> RollDoc {

@@ -98,6 +98,7 @@ mod tests {
                 broker: Some(BrokerId(1)),
                 headroom: 0,
                 settle: Duration::from_secs(60),
+                is_step: false,
                 strict: false,
                 config: String::new(),
                 powers_off,

@@ -150,6 +150,8 @@ pub struct SafetyPolicy {
     pub headroom: u32,
     /// `[reboot] settle`: how long the other nodes must have been healthy.
     pub settle: Duration,
+    /// The node stops for its step of a rolling restart, so a node that is steady has settled.
+    pub is_step: bool,
     /// `[reboot] strict`: partitions and quorums that can never lose a replica or a member block a reboot, too.
     pub strict: bool,
     pub config: String,
@@ -165,6 +167,7 @@ impl SafetyPolicy {
             broker: node.roles.has(Role::Kafka).then_some(node.broker),
             headroom: config.reboot.headroom,
             settle: config.reboot.settle,
+            is_step: false,
             strict: config.reboot.strict,
             config: config.fingerprint.clone(),
             powers_off,
@@ -397,8 +400,8 @@ fn supervisors(others: &[&NodeSeen], policy: &SafetyPolicy, verdict: &mut Verdic
     let unwell =
         unwell.map(|(node, presence)| Denial::NodeUnwell { node: (*node).clone(), status: presence.status.clone() });
     verdict.denials.extend(unwell);
-    let healthy_for =
-        present.iter().filter(|(_, presence)| presence.healthy).map(|(_, presence)| presence.lasting).min();
+    let must_settle = |presence: &&PresenceSeen| presence.healthy && !(policy.is_step && presence.is_steady);
+    let healthy_for = present.iter().map(|(_, presence)| *presence).filter(must_settle).map(|it| it.lasting).min();
     if let Some(healthy_for) = healthy_for.filter(|healthy_for| *healthy_for < policy.settle) {
         verdict.denials.push(Denial::Settling { healthy_for, settle: policy.settle });
     }

@@ -62,7 +62,13 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
         |((id, verb, by, because, since), state, steps)| {
             let numbered = steps.into_iter().enumerate();
             let steps = numbered
-                .map(|(at, state)| Step { node: format!("n{at}"), state, release: None, services: Vec::new() })
+                .map(|(at, state)| Step {
+                    node: format!("n{at}"),
+                    state,
+                    release: None,
+                    services: Vec::new(),
+                    changes: None,
+                })
                 .collect();
             RollDoc {
                 id,
@@ -73,6 +79,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
                 examined: None,
                 pause_after_first: None,
                 first_broker: None,
+                has_had_trouble: false,
                 since,
                 state,
                 steps,

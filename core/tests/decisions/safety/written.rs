@@ -35,6 +35,7 @@ pub fn healthy(nodes: usize) -> Written {
         MemberSeen { node: name(number), votes: true, state: MemberState::Serving { role, zxid: Some(5 << 32 | 100) } }
     };
     let presence = PresenceSeen {
+        is_steady: false,
         healthy: true,
         status: "serving; in sync".to_owned(),
         lasting: Duration::from_secs(600),
@@ -62,6 +63,7 @@ pub fn healthy(nodes: usize) -> Written {
         broker: Some(BrokerId(1)),
         headroom: 0,
         settle: Duration::from_secs(60),
+        is_step: false,
         strict: false,
         config: "aa".to_owned(),
         powers_off: false,

@@ -2,7 +2,7 @@
 
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::model::{
-    Binds, ClusterStop, JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome,
+    Binds, Caution, ClusterStop, JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome,
 };
 
 use super::*;
@@ -120,6 +120,7 @@ impl Driver {
                 this_boot: true,
                 tries: 1,
                 new_runs_from: None,
+                caution: Caution::Full,
                 services: Vec::new(),
             };
             self.reads(roll);
@@ -271,6 +272,7 @@ fn a_step_with_one_service_is_repeated_only_if_that_service_is_older_than_it() {
             this_boot: true,
             tries: 1,
             new_runs_from: Some(200),
+            caution: Caution::Full,
         };
         let driver = adopts(101, 201, task);
         assert_eq!(

@@ -39,7 +39,8 @@ pub struct MemberDirectory {
 
 #[derive(Clone, Default)]
 pub struct StateDirectory {
-    pub runs: Vec<FoundRun>,
+    /// Each with the time of its start.
+    pub runs: Vec<(FoundRun, Time)>,
     pub has_run_member: bool,
     /// Written before the request that removes the voter of a former disk.
     pub has_begun_replacement: bool,

@@ -85,11 +85,12 @@ impl World {
                 }
                 Event::Unlock { ask, outcome: Ok(()) }
             }
-            Probe::RecordStep { ask, id, result } => {
+            Probe::RecordStep { ask, id, result, mut note } => {
+                note.is_unchanged = !self.changes_settings;
                 let roll = documents.roll.as_ref().expect("a rolling restart");
                 let outcome = match roll.record(&own, &id, &result, &boot, &life, EPOCH) {
                     Ok(changed) => {
-                        documents.roll = Some(changed);
+                        documents.roll = Some(changed.with_note(&own, &note));
                         MarkOutcome::Marked
                     }
                     Err(error) => MarkOutcome::Refused(error),
@@ -147,6 +148,7 @@ impl World {
             status: stored.state.status.clone(),
             lasting: to_duration(self.now - stored.changed),
             powers_off: stored.state.powers_off,
+            is_steady: stored.state.is_steady,
             version: String::new(),
             config: self.hosts[node].config.fingerprint.clone(),
         };

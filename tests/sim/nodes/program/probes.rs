@@ -108,8 +108,8 @@ impl World {
                 Event::Takeover { ask, outcome: judge_failover(&self.snapshot(node), broker, &[]) }
             }
             Probe::Others { ask } => Event::Others { ask, seen: self.look_at_others(node, delay) },
-            Probe::Safety { ask, powers_off, .. } => {
-                let policy = SafetyPolicy::of(&self.hosts[node].config, powers_off);
+            Probe::Safety { ask, powers_off, is_step, .. } => {
+                let policy = SafetyPolicy { is_step, ..SafetyPolicy::of(&self.hosts[node].config, powers_off) };
                 Event::Safety { ask, outcome: verdict::judge(&self.snapshot(node), &policy).outcome() }
             }
             Probe::System { ask } if self.hosts[node].is_shutting_down => {

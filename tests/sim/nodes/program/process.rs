@@ -85,8 +85,8 @@ impl World {
     fn past(&self, node: usize) -> Past {
         let host = &self.hosts[node];
         let state = &host.machine.state;
-        let find = |found: &FoundRun| {
-            let alive = Liveness::Alive { pid: pid_of(found.run), age: Duration::ZERO };
+        let find = |(found, started): &(FoundRun, Time)| {
+            let alive = Liveness::Alive { pid: pid_of(found.run), age: to_duration(self.now - started) };
             FoundRun { liveness: if self.runs(node, found.run) { alive } else { Liveness::Dead }, ..found.clone() }
         };
         let spent = state.spent.iter().map(|(action, at)| (*action, to_duration(self.now - at))).collect();
@@ -243,7 +243,7 @@ impl World {
             }
             Action::Kill { run, .. } => self.end_run(node, run, ExitStatus::Signal(9)),
             Action::RecordFact { run, fact, .. } => {
-                for found in self.hosts[node].machine.state.runs.iter_mut().filter(|found| found.run == run) {
+                for (found, _) in self.hosts[node].machine.state.runs.iter_mut().filter(|(found, _)| found.run == run) {
                     match fact {
                         RunFact::Session(session) => session.put_last(&mut found.sessions),
                         RunFact::Served => found.served = true,
@@ -251,7 +251,7 @@ impl World {
                     }
                 }
             }
-            Action::ForgetRun { run, .. } => self.hosts[node].machine.state.runs.retain(|found| found.run != run),
+            Action::ForgetRun { run, .. } => self.hosts[node].machine.state.runs.retain(|(found, _)| found.run != run),
             Action::RecordIntervention(intervention) => {
                 self.hosts[node].machine.state.spent.push((intervention, self.now));
                 match intervention {
@@ -292,7 +292,7 @@ impl World {
     fn note_spawn(&mut self, node: usize, role: Role, run: RunId) {
         let liveness = Liveness::Dead;
         let found = FoundRun { role, run, liveness, sessions: Vec::new(), served: false, shutdown_announced: false };
-        self.hosts[node].machine.state.runs.push(found);
+        self.hosts[node].machine.state.runs.push((found, self.now));
         self.send(MS, node, Event::Spawned { role, run, pid: pid_of(run) });
     }
 

@@ -14,7 +14,7 @@ fn clusters() -> impl Iterator<Item = World> {
     clusters_with("")
 }
 
-fn clusters_with(settings: &'static str) -> impl Iterator<Item = World> {
+pub(super) fn clusters_with(settings: &'static str) -> impl Iterator<Item = World> {
     Kind::MAIN.into_iter().zip(0..).map(move |(kind, seed)| {
         let Schedule { cluster, steps } = two_topics(kind);
         let mut world = World::started(&Cluster { settings, ..cluster }, seed);
@@ -23,7 +23,7 @@ fn clusters_with(settings: &'static str) -> impl Iterator<Item = World> {
     })
 }
 
-fn longest_stand(world: &World) -> u64 {
+pub(super) fn longest_stand(world: &World) -> u64 {
     world.clients.producers.iter().map(|it| it.tally.longest_stand).max().expect("a producer")
 }
 

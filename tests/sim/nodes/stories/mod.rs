@@ -8,6 +8,7 @@ mod maintenance;
 mod measured;
 mod power_cuts;
 mod quota_changes;
+mod rolls;
 mod slow_disks;
 mod voter_only;
 mod voters;

@@ -348,7 +348,8 @@ fn the_broker_returns_and_stays_while_another_node_waits_to_stop() {
 #[test]
 fn during_a_rolling_restart_why_names_the_command_that_lets_the_broker_stop() {
     for mut world in clusters(3) {
-        // The first node has its turn first.
+        // The first node has its turn first, and is watched for a minute.
+        world.changes_settings = true;
         world.go(&[Step::Roll(RollVerb::Restart), Pass(40 * SEC), Disk(0, Slow), Pass(25 * SEC)]);
         let mut reasons = world.view(0).expect("a supervisor").waiting_for.into_iter();
         assert!(reasons.any(|it| it.reason.to_string().ends_with("run kafka-node roll pause")), "{world}");

@@ -1,0 +1,106 @@
+//! How long a rolling restart watches each node under load.
+
+use kafka_node_core::cluster::documents::roll::{RollState, StepState};
+use kafka_node_core::model::RollVerb;
+
+use crate::clock::{MIN, SEC, Time};
+use crate::nodes::schedule::Step::{KillBroker, Pass, Reboot, Reload, Roll};
+use crate::nodes::world::World;
+
+use super::maintenance::{clusters_with, longest_stand};
+
+/// Clusters that have been healthy for long, and begin a roll.
+fn rolling(settings: &'static str, verb: RollVerb) -> impl Iterator<Item = World> {
+    clusters_with(settings).map(move |mut world| {
+        world.go(&[Pass(2 * MIN), Roll(verb)]);
+        world
+    })
+}
+
+fn steps(world: &World) -> Vec<StepState> {
+    world.documents.roll.iter().flat_map(|roll| &roll.steps).map(|step| step.state.clone()).collect()
+}
+
+fn time_until(world: &mut World, is_reached: impl Fn(&World) -> bool) -> Time {
+    let began = world.now;
+    while !is_reached(world) {
+        assert!(world.now < began + 10 * MIN, "{:?}: {world}", world.documents.roll);
+        world.wait(SEC);
+    }
+    world.now - began
+}
+
+fn time_until_done(world: &mut World, node: usize) -> Time {
+    time_until(world, |world| matches!(steps(world)[node], StepState::Done { .. }))
+}
+
+/// Whether each step has taken a minute or more.
+fn are_long(world: &mut World) -> [bool; 3] {
+    [0, 1, 2].map(|node| time_until_done(world, node) >= MIN)
+}
+
+#[test]
+fn unchanged_nodes_follow_each_other_in_seconds_and_stop_no_writes() {
+    for verb in [RollVerb::Restart, RollVerb::Reload] {
+        for mut world in rolling("", verb) {
+            assert_eq!(are_long(&mut world), [false; 3], "{world}");
+            assert!(longest_stand(&world) < 3 * SEC && world.lost_bytes() == 0, "{world}");
+        }
+    }
+}
+
+#[test]
+fn a_reload_of_all_nodes_does_not_delay_the_first_step() {
+    for mut world in clusters_with("") {
+        world.go(&[Pass(2 * MIN), Reload(0), Reload(1), Reload(2), Pass(5 * SEC), Roll(RollVerb::Restart)]);
+        assert_eq!(are_long(&mut world), [false; 3], "{world}");
+    }
+}
+
+#[test]
+fn only_the_first_node_with_changed_settings_is_watched_for_a_minute() {
+    for mut world in rolling("", RollVerb::Restart) {
+        world.changes_settings = true;
+        assert_eq!(are_long(&mut world), [true, false, false], "{world}");
+    }
+}
+
+#[test]
+fn an_operators_own_time_applies_to_each_node() {
+    for mut world in rolling("reboot.settle = '60s'", RollVerb::Restart) {
+        assert_eq!(are_long(&mut world), [true; 3], "{world}");
+    }
+}
+
+#[test]
+fn a_setting_that_kills_the_first_broker_within_a_minute_reaches_no_second_one() {
+    for mut world in rolling("", RollVerb::Restart) {
+        world.changes_settings = true;
+        time_until(&mut world, |world| steps(world)[0] != StepState::Waiting);
+        for _ in 0..8 {
+            world.go(&[Pass(55 * SEC), KillBroker(0)]);
+        }
+        assert_eq!(steps(&world)[1..], [StepState::Waiting, StepState::Waiting], "{world}");
+    }
+}
+
+#[test]
+fn after_a_crash_on_another_node_each_step_is_watched_for_a_minute() {
+    for mut world in rolling("", RollVerb::Restart) {
+        time_until_done(&mut world, 0);
+        time_until(&mut world, |world| steps(world)[1] != StepState::Waiting);
+        world.go(&[KillBroker(0)]);
+        time_until(&mut world, |world| steps(world)[2] != StepState::Waiting);
+        assert!(time_until_done(&mut world, 2) >= MIN, "{world}");
+        assert_eq!(world.documents.roll.as_ref().map(|it| &it.state), Some(&RollState::Done));
+    }
+}
+
+#[test]
+fn a_reboot_after_a_roll_still_waits_for_a_minute() {
+    for mut world in rolling("", RollVerb::Restart) {
+        time_until_done(&mut world, 2);
+        world.go(&[Reboot(0)]);
+        assert!(time_until(&mut world, |world| !world.serves(0)) > 45 * SEC, "{world}");
+    }
+}
