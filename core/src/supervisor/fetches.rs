@@ -172,14 +172,13 @@ fn judge(machine: &SilentMachine, report: &FetchReport, asked: Moment, led_since
         return Verdict::NothingToDo;
     }
     let silence = last_fetch.unwrap_or(asked.since(led_since));
-    // A broker may need seconds to find a new active controller, but a voter is told at once. So a machine whose voter
-    // has missed the election is not waited for again, once the other brokers have arrived.
+    // A broker may need seconds to find a new active controller, but that controller calls each voter immediately. So
+    // an absent voter shortens the wait, once the other brokers have arrived.
     let have_others_arrived = report.brokers.iter().all(|(node, ago)| *node == machine.node || ago.is_some());
-    let (suspect, dead) =
-        match last_fetch.is_none() && report.absent_voters.contains(&machine.node) && have_others_arrived {
-            true => (Duration::ZERO, VOTER_SILENCE),
-            false => (FETCHES_WITHIN, FETCH_SILENCE),
-        };
+    let has_missed_election =
+        last_fetch.is_none() && report.absent_voters.contains(&machine.node) && have_others_arrived;
+    let suspect = if has_missed_election { Duration::ZERO } else { FETCHES_WITHIN };
+    let dead = if has_missed_election { VOTER_SILENCE } else { FETCH_SILENCE };
     if silence < suspect || now.since(machine.missed_at) > OUTAGE_FRESH {
         return Verdict::Undecided;
     }

@@ -206,7 +206,8 @@ pub fn needs<'a>(all: impl Iterator<Item = &'a Ties>) -> Vec<(PathBuf, String)> 
     let line = |key: &str, units: &BTreeSet<String>| {
         if units.is_empty() { String::new() } else { format!("{key}={}\n", list(units, " ")) }
     };
-    let (wants, after) = (line("Wants", &wants), line("After", &after));
+    let wants = line("Wants", &wants);
+    let after = line("After", &after);
     let drop_ins = [(NEEDS_DROP_IN, wants + &after), (SWEEP_DROP_IN, after)].into_iter();
     let drop_ins = drop_ins.filter(|(_, lines)| !lines.is_empty());
     drop_ins.map(|(path, lines)| (path.into(), format!("{HEAD}\n[Unit]\n{lines}"))).collect()

@@ -16,7 +16,7 @@ use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_dire
 const MECHANISM: &str = "SCRAM-SHA-512";
 const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
-/// The client's own sizes allow 64 or 128 kB for each round trip. librdkafka leaves them to Linux by itself.
+/// Java's default buffers allow 64 or 128 kB for each round trip. librdkafka already lets Linux choose the size.
 const JAVA_BUFFERS: &str = "send.buffer.bytes=-1\nreceive.buffer.bytes=-1\n";
 /// A connection gets twice the time after a failure, because its login needs about six round trips.
 const JAVA_PRODUCER: &str = "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200\n";

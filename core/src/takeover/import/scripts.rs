@@ -118,7 +118,9 @@ pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Ve
     let has = |start: &str| line.iter().any(|option| option.starts_with(start));
     let has_log4j = log4j.is_some() || *name != "zkServer.sh" && has("-Dlog4j");
     let logs = environment.get("LOG_DIR").cloned().or_else(|| has_log4j.then(|| below("logs")));
-    if let Some(directory) = logs.filter(|_| !has(LOGS_OPTION)) {
+    if let Some(directory) = logs
+        && !has(LOGS_OPTION)
+    {
         line.push(format!("{LOGS_OPTION}{directory}"));
     }
     line.extend(log4j);

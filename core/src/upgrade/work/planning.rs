@@ -361,7 +361,8 @@ fn change_of_release(
         notes.push(RESTARTS_AGAIN.to_owned());
     }
     let target = target(to, &runs);
-    let to = match known.last.as_ref().filter(|_| request.to.is_none()).map(Upgrade::earlier_release) {
+    let undone = if request.to.is_none() { known.last.as_ref() } else { None };
+    let to = match undone.map(Upgrade::earlier_release) {
         Some(from) if from.migration == target.migration => from.clone(),
         // The cluster has migrated since, and its brokers have no protocol any more.
         Some(_) | None => target,

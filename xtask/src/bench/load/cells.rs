@@ -21,7 +21,7 @@ pub struct Cell {
     /// `linux`, or the `default` of Kafka's clients.
     client_buffers: &'static str,
     stalled_consumers: u32,
-    /// Of the writes at full speed. After 30 s Linux writes to the disk by itself.
+    /// How long the producer writes at full speed. Linux begins to write to the disk after 30 s.
     seconds: u32,
 }
 

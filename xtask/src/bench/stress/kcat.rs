@@ -14,6 +14,7 @@ use crate::load::TOPIC;
 
 /// kcat reads its input in blocks of 1,024 bytes.
 const RECORD_BYTES: usize = 1024;
+/// The pause between two records, which sets the load to 100 records a second.
 const INTERVAL: Duration = Duration::from_millis(10);
 /// These keys reach each of six partitions.
 const KEYS: u64 = 24;
