@@ -19,6 +19,9 @@ use super::file::{is_missing, read_file};
 const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 const DIRECTORY: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 const ENVIRONMENT: &str = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+/// Secrets for which Kafka accepts any text.
+const SIGNING_KEYS: [&str; 3] =
+    ["delegation.token.secret.key", "delegation.token.master.key", "password.encoder.secret"];
 
 type Pairs = [(String, String)];
 
@@ -64,6 +67,8 @@ pub(crate) enum Lack {
     Variable,
     /// The file, or the key in it. Both may still arrive.
     File,
+    /// No provider handles it, and Kafka's own code takes the text as a secret.
+    Provider,
     /// No proof: Kafka may read a file that kafka-node does not, and a plug-in may resolve a reference itself.
     Unproven,
 }
@@ -85,12 +90,16 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
     let mut found = Vec::new();
     for (key, value) in &properties {
         for reference in value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)) {
-            let Some((name, place)) = reference.split_once(':') else { continue };
+            let (name, place) = reference.split_once(':').unwrap_or((reference, ""));
             let variable = place.trim_start_matches(':');
             let (lack, why, remedy) = match class_of(name, &properties) {
                 Some(ENVIRONMENT) if service.environment.iter().all(|(name, _)| name != variable) => {
                     let remedy = format!("set it in [{role}.environment], and reload");
                     (Lack::Variable, format!("the variable {variable} is not set"), remedy)
+                }
+                Some(FILE | DIRECTORY) if !place.contains(':') => {
+                    let remedy = format!("write ${{{name}:/PATH:KEY}}");
+                    (Lack::Provider, "it lacks the path or the key".to_owned(), remedy)
                 }
                 Some(FILE | DIRECTORY) if may_read(Path::new(place)) => {
                     let mut lack = Lack::Unproven;
@@ -103,6 +112,12 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
                     });
                     let Err(why) = looked_up else { continue };
                     (lack, why, "create or correct the file, or correct the reference".to_owned())
+                }
+                // The name is left out, because it may be part of a real password.
+                None if is_whole_option(value, reference) && takes_text_as_secret(key, value, &properties) => {
+                    let why = "it names none of config.providers, so its text would be the secret".to_owned();
+                    let remedy = "write ${NAME:...}, add NAME to config.providers, and set config.providers.NAME.class";
+                    (Lack::Provider, why, remedy.to_owned())
                 }
                 None if ["env", "file"].contains(&name) => {
                     let remedy = format!("add it to config.providers, and set config.providers.{name}.class");
@@ -119,6 +134,26 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
         }
     }
     found
+}
+
+/// Whether the reference is all of `value`, or of one of its JAAS options. A password may contain `${` by chance.
+fn is_whole_option(value: &str, reference: &str) -> bool {
+    let ends_option = |c: char| c.is_whitespace() || "\"';".contains(c);
+    let text = format!("${{{reference}}}");
+    let mut options = value.split(ends_option).map(|word| word.split_once('=').map_or(word, |(_, option)| option));
+    options.any(|option| option == text)
+}
+
+/// Whether Kafka's own code uses the value as it is. A plug-in may resolve references itself, and the wrong password
+/// of a key store admits no client.
+fn takes_text_as_secret(key: &str, value: &str, properties: &Pairs) -> bool {
+    let Some(prefix) = key.strip_suffix("sasl.jaas.config") else { return SIGNING_KEYS.contains(&key) };
+    let is_own_class = |text: &str| text.trim_start().starts_with("org.apache.kafka.");
+    let has_plug_in = properties.iter().any(|(name, class)| {
+        let scope = name.strip_suffix(".callback.handler.class").and_then(|rest| rest.rsplit_once("sasl."));
+        scope.is_some_and(|(scope, _)| prefix.starts_with(scope)) && !class.is_empty() && !is_own_class(class)
+    });
+    is_own_class(value) && !has_plug_in
 }
 
 fn class_of<'a>(provider: &str, properties: &'a Pairs) -> Option<&'a str> {
@@ -229,6 +264,43 @@ mod tests {
         }
     }
 
+    fn service(text: String) -> ServiceSpec {
+        ServiceSpec {
+            roles: Roles::only(Role::Kafka),
+            program: PathBuf::new(),
+            args: Vec::new(),
+            environment: vec![("SET".to_owned(), String::new())],
+            directory: PathBuf::new(),
+            files: vec![RenderedFile { path: PathBuf::new(), text }],
+            identity: Vec::new(),
+            probe_address: String::new(),
+            main_class: "",
+            proof_args: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_reference_without_a_provider_never_becomes_a_password() {
+        let holds = |text: String| broken(&service(text), &|_| true).iter().any(|it| it.finding.guard().is_some());
+        let login = |module: &str, password: &str, more: &str| {
+            format!("listener.name.a.plain.sasl.jaas.config={module} required user_app={password};\n{more}")
+        };
+        let own = "org.apache.kafka.common.security.plain.PlainLoginModule";
+        for password in ["\"${env:SET}\"", "\"${evn:SET}\"", "\"${secrets:/f:k}\"", "${env:SET}", "\"${SET}\""] {
+            assert!(holds(login(own, password, "")), "{password}");
+        }
+        assert!(holds("delegation.token.secret.key=${env:SET}".to_owned()));
+        let handler = |prefix: &str| format!("{prefix}sasl.server.callback.handler.class=a.Handler");
+        assert!(holds(login(own, "\"${env:SET}\"", &handler("listener.name.b.plain."))));
+
+        assert!(!holds(login(own, "\"${env:SET}\"", &handler("listener.name.a.plain."))));
+        assert!(!holds(login(own, "\"${env:SET}\"", &handler(""))));
+        assert!(!holds(login("a.Module", "\"${env:SET}\"", "")));
+        assert!(!holds(login(own, "\"pa${ss:word}\"", "")));
+        let declared = format!("config.providers=env\nconfig.providers.env.class={ENVIRONMENT}");
+        assert!(!holds(login(own, "\"${env:SET}\"", &declared)));
+    }
+
     #[test]
     #[allow(clippy::disallowed_methods)] // the file that a reference names
     fn a_reference_to_something_that_is_not_there_is_broken() {
@@ -241,22 +313,10 @@ mod tests {
                  config.providers.vault.class=a.Vault\nx={0}\nx.password={0}",
                 value.replace("PATH", &file)
             );
-            let service = ServiceSpec {
-                roles: Roles::only(Role::Kafka),
-                program: PathBuf::new(),
-                args: Vec::new(),
-                environment: vec![("SET".to_owned(), String::new())],
-                directory: PathBuf::new(),
-                files: vec![RenderedFile { path: PathBuf::new(), text }],
-                identity: Vec::new(),
-                probe_address: String::new(),
-                main_class: "",
-                proof_args: Vec::new(),
-            };
-            Vec::from_iter(broken(&service, &|_| may_read).into_iter().map(|it| it.finding))
+            Vec::from_iter(broken(&service(text), &|_| may_read).into_iter().map(|it| it.finding))
         };
         let holds = |value: &str| Vec::from_iter(findings(value, true).iter().map(|it| it.guard().is_some()));
-        for proven in ["${e:UNSET}", "${f:PATH:other}", "${f:PATH.gone:k}"] {
+        for proven in ["${e:UNSET}", "${f:PATH:other}", "${f:PATH.gone:k}", "${f:k}"] {
             assert_eq!(holds(proven), [false, true], "{proven}");
         }
         for unproven in ["${env:SET}", "${f:relative:k}", "${f:/:k}"] {
