@@ -6,8 +6,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
-use kafka_node_core::takeover::owner::Cgroup;
+use kafka_node_core::takeover::owner::{Cgroup, Descent};
 
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::machine::process_counters::Stat;
@@ -36,15 +37,22 @@ pub(super) fn unit_of(root: &Path, pid: i32) -> ServiceManager {
         |other: &i32| unit_around(*other).as_ref() == Some(&unit) && field(&read(*other, "status"), "Name") != "java";
     let main = number("MainPID").and_then(|main| i32::try_from(main).ok());
     let main = main.or_else(|| pids(&root.join("proc")).into_iter().find(is_other)).unwrap_or(pid);
-    let is_main = main == pid || main != 0 && field(&read(pid, "status"), "PPid").parse() == Ok(main);
-    let began = Stat::parse(read(pid, "stat").as_bytes()).map_or(0, |stat| stat.start_time);
+    let start_of = |pid: i32| Stat::parse(read(pid, "stat").as_bytes()).map_or(0, |stat| stat.start_time);
+    let began = start_of(pid);
+    let descent = if main == pid {
+        Descent::Main
+    } else if main != 0 && field(&read(pid, "status"), "PPid").parse() == Ok(main) {
+        Descent::Child { delay: Duration::from_micros(began.saturating_sub(start_of(main)).saturating_mul(TICK)) }
+    } else {
+        Descent::Other
+    };
     let start = number("InactiveExitTimestampMonotonic").zip(number("ActiveEnterTimestampMonotonic"));
     let began_in_start = start.is_some_and(|(from, until)| (from / TICK..=until / TICK).contains(&began));
     let cgroup = Cgroup {
         settings: settings(&unit, &text_of_unit(root, &unit), "[Service]"),
-        is_main,
+        descent,
         is_started_by_unit: began_in_start || may_start_a_service(root, &unit),
         unit,
     };
-    if cgroup.is_own() { ServiceManager::Unit(cgroup.unit) } else { ServiceManager::None }
+    cgroup.manager()
 }

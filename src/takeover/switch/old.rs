@@ -97,7 +97,7 @@ fn service(
     let enable = match &jvm.manager {
         ServiceManager::Other(parent) => {
             return Err(format!(
-                "{parent} runs {0} (pid {1}) and would restart it after a stop: stop and disable {0} in that process manager, then run: kafka-node setup --chown && systemctl enable --now {UNIT}",
+                "{parent} runs {0} (pid {1}) and may restart it after a stop: stop and disable {0} in that process manager, then run: kafka-node setup --chown && systemctl enable --now {UNIT}",
                 jvm.role, jvm.pid
             ));
         }
