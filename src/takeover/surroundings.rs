@@ -20,7 +20,7 @@ use crate::machine::programs::{Programs, SystemPrograms};
 use super::import::unit::settings;
 use super::import::{boot_scripts, matching, text_of_unit};
 use super::running::field;
-use super::service::{Jvm, ServiceManager};
+use super::service::Jvm;
 use super::steps::UNIT;
 use super::ties::{PROPERTIES, Ties};
 
@@ -43,7 +43,7 @@ pub(super) fn of(root: &Path, jvm: &Jvm, replaced: &[&str]) -> Surroundings {
         ours: all_settings(UNIT, &ours.join("\n")),
         replaced: replaced.iter().map(|unit| (*unit).to_owned()).collect(),
         ties,
-        boot_scripts: if jvm.manager == ServiceManager::None { boot_scripts(root, replaced) } else { Vec::new() },
+        boot_scripts: boot_scripts(root, replaced),
     }
 }
 

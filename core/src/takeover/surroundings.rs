@@ -46,7 +46,7 @@ pub struct Surroundings {
     pub replaced: Vec<String>,
     /// `None` if systemd was not asked.
     pub ties: Option<Ties>,
-    /// For a JVM without a unit: each file that may start a service, with its line.
+    /// Each file outside systemd that may start a service, with its line.
     pub boot_scripts: Vec<String>,
 }
 

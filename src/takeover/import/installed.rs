@@ -14,10 +14,10 @@ use crate::model::Role;
 use crate::plan::unit_file::unit_lines;
 use crate::takeover::running::with_role;
 use crate::takeover::service::Jvm;
-use crate::takeover::tree::{below, followed, read_text};
+use crate::takeover::tree::{below, read_text};
 
-use super::scripts::mentions;
-use super::unit::{Starts, is_named, starts};
+use super::starters::other_starters;
+use super::unit::{Starts, starts};
 
 /// Directories of units, in their order of precedence.
 const UNIT_DIRS: [&str; 5] = [
@@ -29,11 +29,6 @@ const UNIT_DIRS: [&str; 5] = [
 ];
 /// Settings in `system.conf` that apply to every unit.
 const MANAGER: [&str; 2] = ["DefaultEnvironment", "DefaultLimitNOFILE"];
-/// Configurations of other supervisors, init scripts, and scripts that run at boot.
-const OTHER_PLACES: &str = "etc/init.d etc/rc.d/init.d etc/init etc/rc.local etc/rc.d/rc.local etc/inittab etc/crontab etc/cron.d \
-                            var/spool/cron var/spool/cron/crontabs etc/supervisord.conf etc/supervisord.d etc/supervisor \
-                            etc/supervisor/conf.d etc/supervisor.d etc/monitrc etc/monit.d etc/monit/monitrc etc/monit/conf.d \
-                            etc/sv etc/service service var/service";
 
 /// The installed services.
 #[derive(Default)]
@@ -75,7 +70,7 @@ pub(super) fn installed(root: &Path, given: &[PathBuf], running: &[Jvm]) -> Inst
         installed.unclear.push(Unclear { role: role(name, &command), what });
     }
     if given.is_empty() {
-        installed.unclear.extend(other_starters(root, &all));
+        installed.unclear.extend(other_starters(root, &all).into_iter().map(|starter| starter.unclear));
     }
     installed
 }
@@ -94,7 +89,7 @@ pub(in crate::takeover) fn may_start_a_service(root: &Path, name: &str) -> bool 
     units(root).get(name).is_some_and(|path| !matches!(read(root, name, path, &mut Vec::new()), Starts::Other))
 }
 
-fn role(name: &str, command: &str) -> Role {
+pub(super) fn role(name: &str, command: &str) -> Role {
     let is_member =
         |text: &str| ["zookeeper", "zkServer", "QuorumPeer", "exhibitor"].iter().any(|word| text.contains(word));
     if is_member(name) || !name.contains("kafka") && is_member(command) { Role::ZooKeeper } else { Role::Kafka }
@@ -115,7 +110,7 @@ pub(in crate::takeover) fn stopped_units(root: &Path, running: &[Jvm]) -> Vec<Jv
 pub(in crate::takeover) fn boot_scripts(root: &Path, replaced: &[&str]) -> Vec<String> {
     let mut units = units(root);
     units.extend(replaced.iter().map(|unit| ((*unit).to_owned(), PathBuf::new())));
-    other_starters(root, &units).into_iter().map(|starter| starter.what).collect()
+    other_starters(root, &units).into_iter().filter(|it| it.is_enabled).map(|it| it.unclear.what).collect()
 }
 
 /// Reads a unit with its drop-ins.
@@ -210,41 +205,12 @@ fn units(root: &Path) -> BTreeMap<String, PathBuf> {
     found
 }
 
-/// Finds files outside systemd that start a service.
-fn other_starters(root: &Path, units: &BTreeMap<String, PathBuf>) -> Vec<Unclear> {
-    let mut found = Vec::new();
-    for place in OTHER_PLACES.split_whitespace() {
-        let path = root.join(place);
-        let mut files = entries(&path);
-        if files.is_empty() {
-            files.insert(String::new(), path);
-        }
-        for (name, path) in files {
-            let path = followed(root, &path);
-            let is_directory = path.is_dir();
-            let name = if is_directory { format!("{name}/run") } else { name };
-            let path = if is_directory { followed(root, &path.join("run")) } else { path };
-            let text = read_text(root, &path).unwrap_or_default();
-            let line = text.lines().find(|line| !line.trim_start().starts_with(['#', ';']) && mentions(line));
-            // An init script may read the start command from another file.
-            let line =
-                line.or_else(|| text.lines().next().filter(|_| place.ends_with("init.d") && is_named(&name, "")));
-            // If a unit and an init script have the same name, systemd uses the unit.
-            if let Some(line) = line.filter(|_| !units.contains_key(&format!("{name}.service"))) {
-                let what = format!("/{place}/{name}").trim_end_matches('/').to_owned();
-                found.push(Unclear { role: role(&name, line), what: format!("{what} starts {}", masked_line(line)) });
-            }
-        }
-    }
-    found
-}
-
 /// The files in the unit directories, or in their subdirectory `directory`.
 fn in_unit_dirs(root: &Path, directory: &str) -> BTreeMap<String, PathBuf> {
     UNIT_DIRS.iter().rev().flat_map(|dir| entries(&root.join(dir).join(directory))).collect()
 }
 
-fn entries(directory: &Path) -> BTreeMap<String, PathBuf> {
+pub(super) fn entries(directory: &Path) -> BTreeMap<String, PathBuf> {
     let named = |entry: fs::DirEntry| (entry.file_name().to_string_lossy().into_owned(), entry.path());
     fs::read_dir(directory).into_iter().flatten().flatten().map(named).collect()
 }

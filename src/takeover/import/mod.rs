@@ -2,6 +2,7 @@
 
 mod files;
 mod installed;
+mod starters;
 
 use std::path::{Path, PathBuf};
 

@@ -49,7 +49,9 @@ pub(super) fn vanishing_files(config: &Config, service: &OldService, surrounding
 pub(super) fn boot_scripts(surroundings: &Surroundings) -> Vec<Finding> {
     let finding = |script: &String| {
         let text = format!("{script}, so a second JVM would use this node's data after the next boot");
-        Finding::new(Weight::Refuse, CODE, text, "comment out that line, or move the file away")
+        let remedy =
+            "comment out that line, or move the file away; if it starts another cluster, restore it afterwards";
+        Finding::new(Weight::Refuse, CODE, text, remedy)
     };
     surroundings.boot_scripts.iter().map(finding).collect()
 }

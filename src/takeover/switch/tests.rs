@@ -69,7 +69,7 @@ fn a_node_is_whole_when_its_member_serves_and_its_broker_has_caught_up() {
 
 #[test]
 #[allow(clippy::disallowed_methods)] // the files of a machine
-fn a_script_that_starts_a_jvm_without_a_unit_is_refused() {
+fn a_script_that_starts_a_jvm_at_boot_is_refused() {
     let root = tempfile::tempdir().expect("a directory");
     std::fs::create_dir_all(root.path().join("etc")).expect("created");
     let words = ["java", "kafka.Kafka", "/a"].map(str::to_owned);
@@ -83,7 +83,50 @@ fn a_script_that_starts_a_jvm_without_a_unit_is_refused() {
     assert_eq!(codes(&jvm, "kafka-server-start.sh -daemon /a"), (vec!["old-unit"], true));
     assert_eq!(codes(&jvm, "# kafka-server-start.sh -daemon /a"), (vec![], true));
     jvm.manager = ServiceManager::Unit("kafka.service".to_owned());
-    assert_eq!(codes(&jvm, "kafka-server-start.sh -daemon /a"), (vec![], false));
+    assert_eq!(codes(&jvm, "kafka-server-start.sh -daemon /a"), (vec!["old-unit"], false));
+}
+
+#[test]
+#[allow(clippy::disallowed_methods)] // the files of a machine
+fn a_crontab_is_followed_through_its_scripts() {
+    let root = tempfile::tempdir().expect("a directory");
+    let put = |path: &str, text: &str| {
+        let path = root.path().join(path);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("created");
+        std::fs::write(path, text).expect("written");
+    };
+    put("etc/passwd", "kafka:x:7:7::/home/kafka:/bin/sh\n");
+    put("home/kafka/start.sh", "cd /srv/bus\n./up\n");
+    put("srv/bus/up", "#!/bin/sh\nbin/kafka-server-start.sh -daemon /a\n");
+    put("home/kafka/loop.sh", "/home/kafka/loop.sh\n");
+    put("home/kafka/out", "kafka-server-start.sh: not found\n");
+    put("opt/bin/zkServer.sh", "#!/bin/sh\nZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\n");
+    let starts = |line: &str| {
+        put("var/spool/cron/kafka", line);
+        !crate::takeover::import::boot_scripts(root.path(), &[]).is_empty()
+    };
+    for line in [
+        "@reboot /home/kafka/start.sh",
+        "@reboot ~/start.sh",
+        "@reboot sh start.sh",
+        "@reboot cd /srv/bus && ./up",
+        "* * * * * pgrep -f kafka.Kafka || /opt/bin/kafka-server-start.sh /a",
+    ] {
+        assert!(starts(line), "{line}");
+    }
+    for line in [
+        "# @reboot /home/kafka/start.sh",
+        "@reboot /home/kafka/loop.sh >> /home/kafka/out",
+        "* * * * * pgrep -f kafka.Kafka || mail root",
+        "* * * * * /opt/bin/zkServer.sh status",
+    ] {
+        assert!(!starts(line), "{line}");
+    }
+    // The old unit may call this script, so the way back needs it.
+    put("etc/init.d/bus", "#!/bin/sh\n/home/kafka/start.sh\n");
+    assert!(!starts(""));
+    put("etc/rc3.d/S20bus", "");
+    assert!(starts(""));
 }
 
 /// Gives every unit this state, and this answer to `is-enabled`.

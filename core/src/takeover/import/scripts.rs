@@ -57,6 +57,18 @@ pub fn mentions(text: &str) -> bool {
         .any(|word| text.contains(word))
 }
 
+/// Whether a line of a script or crontab seems to start a service. One that only looks for its process, or asks
+/// `zkServer.sh` for its state, does not.
+pub fn is_start_line(line: &str) -> bool {
+    line.split([';', '&', '|']).any(|command| {
+        let words = Vec::from_iter(command.split(|c: char| c.is_whitespace() || "\"'`()".contains(c)).map(base));
+        let has = |list: &[&str]| words.iter().any(|word| list.contains(word));
+        let is_query =
+            has(&["grep", "egrep", "pgrep", "pkill", "awk"]) || has(&["zkServer.sh"]) && has(&OTHER_SUBCOMMANDS);
+        mentions(command) && !is_query
+    })
+}
+
 /// The Java command line that a script would run; `None` if it starts neither service.
 pub(super) fn command_line(words: &[String], shell: &mut Shell<'_>) -> Option<Vec<String>> {
     let (program, rest) = words.split_first()?;
