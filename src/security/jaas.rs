@@ -32,6 +32,11 @@ pub struct Module {
 }
 
 impl Module {
+    /// The passwords with which a server of `PLAIN` admits its users.
+    pub(super) fn passwords_of_users(&self) -> Vec<String> {
+        self.options.iter().filter(|(name, _)| name.starts_with("user_")).map(|(_, value)| value.clone()).collect()
+    }
+
     /// Whether a server with this module accepts a PLAIN login (`PlainServerCallbackHandler`).
     pub(super) fn accepts(&self, user: &str, password: &str) -> bool {
         self.options.get(&format!("user_{user}")).is_some_and(|it| it == password)

@@ -15,6 +15,7 @@ use crate::plan::properties::parse;
 
 use super::access::AccessError;
 use super::file::{is_missing, read_file};
+use super::jaas;
 
 const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
 const DIRECTORY: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
@@ -89,8 +90,15 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
     let properties = parse(service.files.first().map_or("", |file| &file.text).as_bytes());
     let mut found = Vec::new();
     for (key, value) in &properties {
+        // The message leaves out the text, because it may be a real password.
+        if secrets_of(key, value, &properties).iter().any(|secret| is_left_as_text(secret, &properties)) {
+            let text = format!("{role} cannot resolve a reference in {key}, so its text would be the secret");
+            let remedy = "write ${NAME:...} with both braces, list NAME in config.providers without spaces, and set config.providers.NAME.class";
+            found.push(Broken { lack: Lack::Provider, finding: Guard::ReferenceUnresolved.holds(role, text, remedy) });
+            continue;
+        }
         for reference in value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)) {
-            let (name, place) = reference.split_once(':').unwrap_or((reference, ""));
+            let Some((name, place)) = reference.split_once(':') else { continue };
             let variable = place.trim_start_matches(':');
             let (lack, why, remedy) = match class_of(name, &properties) {
                 Some(ENVIRONMENT) if service.environment.iter().all(|(name, _)| name != variable) => {
@@ -113,14 +121,9 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
                     let Err(why) = looked_up else { continue };
                     (lack, why, "create or correct the file, or correct the reference".to_owned())
                 }
-                // The name is left out, because it may be part of a real password.
-                None if is_whole_option(value, reference) && takes_text_as_secret(key, value, &properties) => {
-                    let why = "it names none of config.providers, so its text would be the secret".to_owned();
-                    let remedy = "write ${NAME:...}, add NAME to config.providers, and set config.providers.NAME.class";
-                    (Lack::Provider, why, remedy.to_owned())
-                }
                 None if ["env", "file"].contains(&name) => {
-                    let remedy = format!("add it to config.providers, and set config.providers.{name}.class");
+                    let remedy =
+                        format!("add it to config.providers, without spaces, and set config.providers.{name}.class");
                     (Lack::Unproven, format!("there is no config provider {name}"), remedy)
                 }
                 _ => continue,
@@ -136,29 +139,37 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
     found
 }
 
-/// Whether the reference is all of `value`, or of one of its JAAS options. A password may contain `${` by chance.
-fn is_whole_option(value: &str, reference: &str) -> bool {
-    let ends_option = |c: char| c.is_whitespace() || "\"';".contains(c);
-    let text = format!("${{{reference}}}");
-    let mut options = value.split(ends_option).map(|word| word.split_once('=').map_or(word, |(_, option)| option));
-    options.any(|option| option == text)
+/// The secrets in a property that Kafka's own code uses as they are. A plug-in may resolve references itself, and the
+/// wrong password of a key store admits no client.
+fn secrets_of(key: &str, value: &str, properties: &Pairs) -> Vec<String> {
+    if SIGNING_KEYS.contains(&key) {
+        return vec![value.to_owned()];
+    }
+    // A broker ignores this key without the name of a listener.
+    if !key.starts_with("listener.name.") {
+        return Vec::new();
+    }
+    let Some(prefix) = key.strip_suffix("sasl.jaas.config") else { return Vec::new() };
+    let is_own = |class: &str| class.trim().starts_with("org.apache.kafka.");
+    let handler = format!("{prefix}sasl.server.callback.handler.class");
+    if !is_own(value) || properties.iter().any(|(name, class)| *name == handler && !is_own(class)) {
+        return Vec::new();
+    }
+    jaas::property(value).map(|module| module.passwords_of_users()).unwrap_or_default()
 }
 
-/// Whether Kafka's own code uses the value as it is. A plug-in may resolve references itself, and the wrong password
-/// of a key store admits no client.
-fn takes_text_as_secret(key: &str, value: &str, properties: &Pairs) -> bool {
-    let Some(prefix) = key.strip_suffix("sasl.jaas.config") else { return SIGNING_KEYS.contains(&key) };
-    let is_own_class = |text: &str| text.trim_start().starts_with("org.apache.kafka.");
-    let has_plug_in = properties.iter().any(|(name, class)| {
-        let scope = name.strip_suffix(".callback.handler.class").and_then(|rest| rest.rsplit_once("sasl."));
-        scope.is_some_and(|(scope, _)| prefix.starts_with(scope)) && !class.is_empty() && !is_own_class(class)
-    });
-    is_own_class(value) && !has_plug_in
+/// Whether a secret is written as a reference that no provider would replace. A password may contain `${` by chance.
+fn is_left_as_text(secret: &str, properties: &Pairs) -> bool {
+    let Some(rest) = secret.strip_prefix("${") else { return false };
+    let has_provider = rest.split_once(':').is_some_and(|(name, _)| class_of(name, properties).is_some());
+    if has_provider { !rest.contains('}') } else { rest.ends_with('}') }
 }
 
 fn class_of<'a>(provider: &str, properties: &'a Pairs) -> Option<&'a str> {
     let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.trim());
-    let is_listed = get("config.providers").is_some_and(|names| names.split(',').any(|it| it.trim() == provider));
+    // Kafka does not trim the names, so that in `file, env` only the first one is a provider.
+    let names = properties.iter().rfind(|(key, _)| key == "config.providers");
+    let is_listed = names.is_some_and(|(_, names)| names.split(',').any(|name| name == provider));
     get(&format!("config.providers.{provider}.class")).filter(|_| is_listed)
 }
 
@@ -286,19 +297,22 @@ mod tests {
             format!("listener.name.a.plain.sasl.jaas.config={module} required user_app={password};\n{more}")
         };
         let own = "org.apache.kafka.common.security.plain.PlainLoginModule";
-        for password in ["\"${env:SET}\"", "\"${evn:SET}\"", "\"${secrets:/f:k}\"", "${env:SET}", "\"${SET}\""] {
+        for password in ["\"${env:SET}\"", "\"${evn:SET}\"", "\"${secrets:/f:k}\"", "\"${A}${B}\"", "\"${SET}\""] {
             assert!(holds(login(own, password, "")), "{password}");
         }
         assert!(holds("delegation.token.secret.key=${env:SET}".to_owned()));
         let handler = |prefix: &str| format!("{prefix}sasl.server.callback.handler.class=a.Handler");
         assert!(holds(login(own, "\"${env:SET}\"", &handler("listener.name.b.plain."))));
+        assert!(holds(login(own, "\"${env:SET}\"", &handler(""))));
 
         assert!(!holds(login(own, "\"${env:SET}\"", &handler("listener.name.a.plain."))));
-        assert!(!holds(login(own, "\"${env:SET}\"", &handler(""))));
         assert!(!holds(login("a.Module", "\"${env:SET}\"", "")));
         assert!(!holds(login(own, "\"pa${ss:word}\"", "")));
         let declared = format!("config.providers=env\nconfig.providers.env.class={ENVIRONMENT}");
         assert!(!holds(login(own, "\"${env:SET}\"", &declared)));
+        assert!(holds(login(own, "\"${env:SET\"", &declared)));
+        assert!(holds(login(own, "\"${env:SET}\"", &declared.replace("=env", "=file, env"))));
+        assert!(!holds(login(own, "\"${env:SET}\"", "").replace("listener.name.a.plain.", "")));
     }
 
     #[test]
