@@ -15,6 +15,7 @@ use crate::machine::process_counters::Stat;
 use crate::machine::processes::{pids, services_in};
 use crate::machine::programs::{Programs, SystemPrograms};
 
+use super::import::scripts::mentions;
 use super::import::unit::settings;
 use super::import::{may_start_a_service, text_of_unit};
 use super::running::field;
@@ -39,10 +40,15 @@ pub(super) fn unit_of(root: &Path, pid: i32) -> ServiceManager {
     let main = main.or_else(|| pids(&root.join("proc")).into_iter().find(is_other)).unwrap_or(pid);
     let start_of = |pid: i32| Stat::parse(read(pid, "stat").as_bytes()).map_or(0, |stat| stat.start_time);
     let began = start_of(pid);
+    let is_child = |pid: i32| main != 0 && field(&read(pid, "status"), "PPid").parse() == Ok(main);
     let descent = if main == pid {
         Descent::Main
-    } else if main != 0 && field(&read(pid, "status"), "PPid").parse() == Ok(main) {
-        Descent::Child { delay: Duration::from_micros(began.saturating_sub(start_of(main)).saturating_mul(TICK)) }
+    } else if is_child(pid) {
+        let is_sibling = |other: i32| other != pid && is_child(other) && !mentions(&read(other, "cmdline"));
+        Descent::Child {
+            delay: Duration::from_micros(began.saturating_sub(start_of(main)).saturating_mul(TICK)),
+            has_siblings: pids(&root.join("proc")).into_iter().any(is_sibling),
+        }
     } else {
         Descent::Other
     };

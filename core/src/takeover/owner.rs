@@ -21,9 +21,10 @@ const WRAPPER_DELAY: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Descent {
     Main,
-    /// It began `delay` after its parent, the main process.
+    /// It began `delay` after its parent, the main process, which may have other children than the services.
     Child {
         delay: Duration,
+        has_siblings: bool,
     },
     Other,
 }
@@ -53,7 +54,9 @@ impl Cgroup {
         match self.descent {
             Descent::Main => ServiceManager::Unit(self.unit),
             Descent::Child { .. } if self.is_started_by_unit => ServiceManager::Unit(self.unit),
-            Descent::Child { delay } if delay <= WRAPPER_DELAY && !spares_processes => ServiceManager::Unit(self.unit),
+            Descent::Child { delay, has_siblings: false } if delay <= WRAPPER_DELAY && !spares_processes => {
+                ServiceManager::Unit(self.unit)
+            }
             // It may be an agent with other work, or a supervisor that restarts the JVM. Only the operator knows.
             Descent::Child { .. } => ServiceManager::Other(format!("the main process of {}", self.unit)),
             // cloud-init starts a JVM during its own start too, but leaves it running at its stop.
@@ -76,7 +79,8 @@ mod tests {
 
     #[test]
     fn a_unit_that_has_only_started_a_jvm_once_is_not_its_own() {
-        let child = |seconds| Descent::Child { delay: Duration::from_secs(seconds) };
+        let child = |seconds| Descent::Child { delay: Duration::from_secs(seconds), has_siblings: false };
+        let one_of_many = Descent::Child { delay: Duration::ZERO, has_siblings: true };
         let agent = "ExecStart=/bin/ctl start;ExecStop=/bin/ctl stop;KillMode=process";
         // The unit, its settings, the JVM's descent, whether the unit's start has led to it, and the result.
         for (unit, lines, descent, is_started_by_unit, expected) in [
@@ -94,6 +98,7 @@ mod tests {
             ("salt-minion", "ExecStart=/usr/bin/salt-minion", Descent::Other, false, "none"),
             ("salt-minion", "ExecStart=/usr/bin/salt-minion", child(3600), false, "parent"),
             ("cron", "ExecStart=/usr/sbin/cron -f;KillMode=process", child(1), false, "parent"),
+            ("circusd", "ExecStart=/usr/bin/circusd", one_of_many, false, "parent"),
             ("rc-local", "ExecStart=/etc/rc.local start", Descent::Main, true, "none"),
             ("user@1000", "ExecStart=/lib/systemd/systemd --user", child(1), false, "none"),
         ] {

@@ -48,7 +48,7 @@ pub(super) fn vanishing_files(config: &Config, service: &OldService, surrounding
 /// A takeover can block only a unit. Anything else would start the old service again.
 pub(super) fn boot_scripts(surroundings: &Surroundings) -> Vec<Finding> {
     let finding = |script: &String| {
-        let text = format!("{script}, so a second JVM would use this node's data after the next boot");
+        let text = format!("{script}, so a second JVM may use this node's data");
         let remedy =
             "comment out that line, or move the file away; if it starts another cluster, restore it afterwards";
         Finding::new(Weight::Refuse, CODE, text, remedy)

@@ -98,6 +98,8 @@ fn a_crontab_is_followed_through_its_scripts() {
     put("etc/passwd", "kafka:x:7:7::/home/kafka:/bin/sh\n");
     put("home/kafka/start.sh", "cd /srv/bus\n./up\n");
     put("srv/bus/up", "#!/bin/sh\nbin/kafka-server-start.sh -daemon /a\n");
+    put("usr/local/bin/bus-up", "#!/bin/sh\n\"$(dirname \"$0\")\"/jvm.sh\n");
+    put("usr/local/bin/jvm.sh", "exec java -cp 'libs/*' kafka.Kafka /a\n");
     put("home/kafka/loop.sh", "/home/kafka/loop.sh\n");
     put("home/kafka/out", "kafka-server-start.sh: not found\n");
     put("opt/bin/zkServer.sh", "#!/bin/sh\nZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\n");
@@ -110,6 +112,8 @@ fn a_crontab_is_followed_through_its_scripts() {
         "@reboot ~/start.sh",
         "@reboot sh start.sh",
         "@reboot cd /srv/bus && ./up",
+        "BASE=/srv/bus\n@reboot $BASE/up",
+        "@reboot bus-up",
         "* * * * * pgrep -f kafka.Kafka || /opt/bin/kafka-server-start.sh /a",
     ] {
         assert!(starts(line), "{line}");
@@ -119,6 +123,10 @@ fn a_crontab_is_followed_through_its_scripts() {
         "@reboot /home/kafka/loop.sh >> /home/kafka/out",
         "* * * * * pgrep -f kafka.Kafka || mail root",
         "* * * * * /opt/bin/zkServer.sh status",
+        "* * * * * ZK=/opt/bin/zkServer.sh; $ZK status",
+        "* * * * * ~/start.sh status",
+        "* * * * * jcmd kafka.Kafka Thread.print; ps ax | grep -E 'java|kafka.Kafka'",
+        "* * * * * python3 -c 'kafka.KafkaProducer()'",
     ] {
         assert!(!starts(line), "{line}");
     }
@@ -127,6 +135,14 @@ fn a_crontab_is_followed_through_its_scripts() {
     assert!(!starts(""));
     put("etc/rc3.d/S20bus", "");
     assert!(starts(""));
+    put("etc/init.d/bus", "");
+    put("etc/cron.d/bus", "# Kafka\n@reboot kafka ~/start.sh secret\n");
+    assert_eq!(
+        crate::takeover::import::boot_scripts(root.path(), &[]),
+        [
+            "/etc/cron.d/bus starts /home/kafka/start.sh, which runs /srv/bus/up, which runs bin/kafka-server-start.sh (line 2)"
+        ]
+    );
 }
 
 /// Gives every unit this state, and this answer to `is-enabled`.

@@ -57,15 +57,20 @@ pub fn mentions(text: &str) -> bool {
         .any(|word| text.contains(word))
 }
 
-/// Whether a line of a script or crontab seems to start a service. One that only looks for its process, or asks
-/// `zkServer.sh` for its state, does not.
-pub fn is_start_line(line: &str) -> bool {
-    line.split([';', '&', '|']).any(|command| {
-        let words = Vec::from_iter(command.split(|c: char| c.is_whitespace() || "\"'`()".contains(c)).map(base));
-        let has = |list: &[&str]| words.iter().any(|word| list.contains(word));
-        let is_query =
-            has(&["grep", "egrep", "pgrep", "pkill", "awk"]) || has(&["zkServer.sh"]) && has(&OTHER_SUBCOMMANDS);
-        mentions(command) && !is_query
+/// The start script or main class with which a line of a script or crontab seems to start a service. A line that only
+/// looks for its process, or asks `zkServer.sh` for its state, has none.
+pub fn started_in(line: &str) -> Option<&str> {
+    line.split([';', '&', '|']).find_map(|command| {
+        let words = Vec::from_iter(command.split(|c: char| c.is_whitespace() || "=\"'`()".contains(c)));
+        let has = |list: &[&str]| words.iter().any(|word| list.contains(&base(word)));
+        if has(&["grep", "egrep", "pgrep", "pkill", "awk"]) {
+            return None;
+        }
+        words.iter().copied().find(|word| match base(word) {
+            "zkServer.sh" => has(&["start", "start-foreground", "restart", "$1", "$@"]),
+            BROKER | ZOOKEEPER => has(&["java", "$JAVA", "${JAVA}", "kafka-run-class", "kafka-run-class.sh"]),
+            name => SCRIPTS.iter().any(|(script, class, ..)| *script == name && !class.is_empty()),
+        })
     })
 }
 
