@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: prints measurements and the load of the machine. No benchmark fails because of a figure, since
 //! the result would be random on a busy machine.
 
+mod commands;
 mod disk;
 mod faults;
 mod java_clients;
@@ -49,6 +50,8 @@ pub enum Figure {
     Stress(stress::Options),
     /// A rolling restart under load: gaps between acknowledged writes and between received records, lost records
     Roll(roll::Options),
+    /// The time of each command that changes a cluster, beside a script, while a producer writes (needs root)
+    Commands(commands::Options),
     /// Thousands of partitions and thirty nodes: the cost at rest, and the time of commands, a rolling restart and moves
     Scale(scale::Options),
 }
@@ -83,6 +86,7 @@ pub fn run(task: &Task, figure: &Figure) -> Result<()> {
         Figure::Faults(options) => faults::run(task, options),
         Figure::Stress(options) => stress::run(task, options),
         Figure::Roll(options) => roll::run(task, options),
+        Figure::Commands(options) => commands::run(task, options),
         Figure::Scale(options) => scale::run(task, options),
     }
 }
@@ -145,10 +149,21 @@ impl LoadOptions {
                      min.insync.replicas 2, {members} consumers",
                     self.throughput
                 ));
+                let properties = spec.properties.iter().map(|(key, value)| format!("{key}={value}\n"));
+                print_changes(task, name, &[spec.more, &String::from_iter(properties)]);
                 work(&mut cluster, load)
             });
             cluster.stop_after(task, done)
         })
+    }
+}
+
+/// Names the defaults that a benchmark changes, because a shortened wait can hide what an operator would wait for.
+/// Each of `changes` is a text with one setting in a line.
+fn print_changes(task: &Task, name: &str, changes: &[&str]) {
+    let lines = Vec::from_iter(changes.iter().flat_map(|text| text.lines()).filter(|line| !line.is_empty()));
+    if !lines.is_empty() {
+        task.print(format!("{name}: these figures are not of the defaults: {}", lines.join(" ")));
     }
 }
 

@@ -123,12 +123,17 @@ pub fn write_key(dir: &Path) -> Result<()> {
 impl Cluster {
     /// Writes the configuration and starts all nodes.
     pub fn start(dir: &Path, binary: &Path, fetched: &Fetched, spec: &ClusterSpec<'_>) -> Result<Self> {
-        check_ports(spec.addresses)?;
+        Self::start_with(dir, binary, &configuration(dir, fetched, spec), spec.addresses)
+    }
+
+    /// The same with an edited [`configuration`].
+    pub fn start_with(dir: &Path, binary: &Path, text: &str, addresses: &[Ipv4Addr]) -> Result<Self> {
+        check_ports(addresses)?;
         let config = dir.join("kafka-node.toml");
-        files::write(&config, configuration(dir, fetched, spec))?;
+        files::write(&config, text)?;
         write_key(dir)?;
         let mut cluster = Self { nodes: Vec::new(), config, binary: binary.to_owned() };
-        spec.addresses.iter().try_for_each(|address| cluster.start_next(dir, *address))?;
+        addresses.iter().try_for_each(|address| cluster.start_next(dir, *address))?;
         Ok(cluster)
     }
 
@@ -400,7 +405,7 @@ fn entry(address: Ipv4Addr, id: usize) -> String {
     format!("\n[[node]]\nname = \"kafkanode{id}\"\naddress = \"{address}\"\nid = {id}\n")
 }
 
-fn configuration(dir: &Path, fetched: &Fetched, spec: &ClusterSpec<'_>) -> String {
+pub fn configuration(dir: &Path, fetched: &Fetched, spec: &ClusterSpec<'_>) -> String {
     let mut text = String::from("[cluster]\nname = \"demo\"\n");
     text.extend(spec.addresses.iter().zip(1..).map(|(address, id)| entry(*address, id)));
     text.push_str(&format!(

@@ -116,6 +116,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
         let lines = situations.iter().map(|situation| (situation.name, situation.title(options.short)));
         let table = table::markdown(lines, &rows(Sides::KafkaNode), &rows(Sides::Plain));
         task.print(format!("stress: the table\n\n{table}"));
+        super::print_changes(task, "stress", &nodes::CHANGES);
         done.into_iter().collect()
     })
 }

@@ -67,8 +67,8 @@ pub fn with(
     let heaps = (format!("{}m", 256 + most / 25), format!("{}m", 256 + most / 8));
     // The cleaner's buffer would take half of the smallest heap.
     let properties = &[("log.cleaner.dedupe.buffer.size", "8388608")];
-    let (addresses, more) = (&[1, 2, 3].map(address), "\n[reboot]\nsettle = \"2s\"\n");
-    let spec = ClusterSpec { addresses, heaps: (&heaps.0, &heaps.1), properties, more };
+    let addresses = &[1, 2, 3].map(address);
+    let spec = ClusterSpec { addresses, heaps: (&heaps.0, &heaps.1), properties, more: "" };
     within(task, "scale", options.keep_logs, |dir| {
         let memory = PathBuf::from(format!("/dev/shm/kafka-node-scale-{}", std::process::id()));
         // With this option kafka-node makes no class data archives, whose JVMs would run during the measurements.

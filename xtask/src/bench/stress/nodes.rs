@@ -27,6 +27,10 @@ const HEAPS: (&str, &str) = ("256m", "512m");
 const C1: &str = "-XX:TieredStopAtLevel=1";
 /// Leaders move only because of a situation, and a query of a topic does not create it.
 const PROPERTIES: &str = "auto.leader.rebalance.enable=false\nauto.create.topics.enable=false\n";
+/// The keys in which kafka-node differs from its defaults.
+const KEYS: &str = "[actions]\ntake-out = \"act\"\n[reboot]\nsettle = \"5s\"\n";
+/// What all situations change, for [`crate::bench::print_changes`].
+pub const CHANGES: [&str; 3] = [KEYS, PROPERTIES, C1];
 /// `max.connections` of the brokers with an external ensemble.
 pub const MAX_CONNECTIONS: usize = 30;
 /// The maximum time for killed processes to exit.
@@ -221,11 +225,7 @@ impl<'a> Nodes<'a> {
             r#"{nodes}{quorum}
 [java]
 home = "{java}"
-[actions]
-take-out = "act"
-[reboot]
-settle = "5s"
-[paths]
+{KEYS}[paths]
 runtime_dir = "{own}/run"
 state_dir = "{own}/{prefix}state"
 cache_dir = "{own}/cache"
