@@ -36,6 +36,7 @@ use crate::plan::properties::parse;
 use crate::preflight::{self, Examiner, Occasion, Summary, plan_here};
 use crate::workflow::setup::RootUnit;
 
+use super::planning::disks::note_on_new_directory;
 use super::report::{NodeReport, Restart};
 use super::unchecked;
 
@@ -91,6 +92,7 @@ fn examine_machine(loaded: &Config) -> Local {
             let old = loaded.as_running(&running);
             lacks_a_disk = examine_new_directories(&mut report, &old, config);
             examine_removed_directories(&mut report, &old, config, &running);
+            examine_disks(&mut report, &old, config);
             examine_jvms(&mut report, loaded, config);
             super::securing::node::examine(&mut report, config, &running);
         }
@@ -187,6 +189,20 @@ fn examine_removed_directories(report: &mut NodeReport, old: &Config, new: &Conf
             "{} has the metadata log of this node's controller, which cannot be moved: keep it in [kafka] log_dirs",
             path.display()
         )));
+    }
+}
+
+fn examine_disks(report: &mut NodeReport, old: &Config, new: &Config) {
+    if !report.runs.contains(&Role::Kafka) {
+        return;
+    }
+    let used = &old.kafka.log_dirs;
+    // Only a job needs the figures, and it needs applied files. A disk that hangs must not hold up its own removal.
+    if used.len() > 1 && *used == new.kafka.log_dirs && !report.needs_reload {
+        report.disks = super::disks::measure(used);
+    }
+    if new.kafka.log_dirs.len() > 1 && new.kafka.log_dirs.iter().any(|path| !used.contains(path)) {
+        report.notes.push(note_on_new_directory(&report.kafka));
     }
 }
 

@@ -31,6 +31,7 @@ pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> Clu
     let mut seen = ClusterFacts::default();
     let restarts = |role| reports.iter().flat_map(|report| &report.restarts).any(|restart| restart.role == role);
     let online = store.presences(REQUEST_TIMEOUT).await.unwrap_or_default().into_iter().flatten();
+    seen.disks = online.clone().map(|it| (it.node.to_string(), it.facts.disks)).collect();
     seen.supervisors = online.filter(|it| it.seen.status != Presence::STOPPING).map(|it| it.node.to_string()).collect();
     if restarts(Role::ZooKeeper) {
         seen.servers = ensemble::serving(&config.with_members(None).as_running(&config.origin.running)).await;

@@ -3,6 +3,7 @@
 
 pub mod answer;
 pub mod command;
+mod disks;
 pub mod execute;
 pub mod inquiry;
 pub mod securing;

@@ -125,9 +125,9 @@ enum ApplyVerb {
         #[command(flatten)]
         start: StartArgs,
     },
-    /// Even out the bytes and the leaders of the brokers, once
+    /// Even out the bytes and the leaders of the brokers, and the disks of each, once
     ///
-    /// Does nothing if no broker would gain or lose 5 % of its share.
+    /// Does nothing if no broker and no disk would gain or lose 5 % of its share. Disks need Kafka 3.8 or later.
     Balance(StartArgs),
     /// Show the last change or job
     Status(StatusArgs),
@@ -476,7 +476,8 @@ fn describe(config: &Config, job: Option<&Job>, planned: &Planned, overridden: &
             },
             Some(Job::Raise { factor, .. }) => format!("nothing to do: the topics have at least {factor} replicas"),
             Some(Job::Balance) => {
-                "nothing to do: the brokers are as even as their racks, disks and partitions allow".to_owned()
+                let but = if planned.notes.is_empty() { "" } else { "apart from the notes above, " };
+                format!("nothing to do: {but}the brokers and their disks are as even as racks, free space and partitions allow")
             }
         });
         lines.extend(config.nodes.iter().filter(|node| node.leaves).map(|node| has_left(node.name.as_str())));
@@ -589,7 +590,10 @@ fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End
             (Exit::TryLater, format!("{by} has paused the {what}\n  help: {help}"))
         }
         RollState::Running | RollState::Paused { .. } => return None,
-        RollState::Done => (Exit::Yes, format!("the {what} is done{}", removed.collect::<String>())),
+        RollState::Done => {
+            let warning = change.moving.evening.warning().map(|it| format!("\n{it}"));
+            (Exit::Yes, format!("the {what} is done{}", removed.chain(warning).collect::<String>()))
+        }
         RollState::Aborted { .. } if change.is_way_back() && change.flow.stage().is_none() => {
             (Exit::No, format!("the cluster is open again\n  help: remove [security] enabled, or secure it: {again}"))
         }

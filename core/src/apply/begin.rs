@@ -221,7 +221,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             doc.left
                 .retain(|name| !flow.stages.iter().any(|it| matches!(it, Stage::Remove { node, .. } if node == name)));
             if !flow.stages.is_empty() {
-                let (beat, moving) = doc.change.map(|last| (last.beat + 1, last.moving)).unwrap_or_default();
+                let (beat, moving) =
+                    doc.change.map(|last| (last.beat + 1, last.moving.inherited())).unwrap_or_default();
                 let (flow, workers, fingerprint) = (flow.clone(), workers.clone(), self.config.fingerprint.clone());
                 let parts = Parts::default();
                 doc.change = Some(Change { flow, fingerprint, throttle, workers, beat, moving, rests: false, parts });

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::membership::servers::Serving;
-use crate::model::BrokerId;
 use crate::model::settings::{Levels, Settings};
+use crate::model::{BrokerId, DiskUse};
 
 #[derive(Clone, Debug, Default)]
 pub struct ClusterFacts {
@@ -13,6 +13,8 @@ pub struct ClusterFacts {
     pub brokers: BTreeMap<BrokerId, String>,
     /// The nodes whose supervisors run, also those without an entry.
     pub supervisors: Vec<String>,
+    /// What the supervisor of each node says about its disks.
+    pub disks: BTreeMap<String, Vec<DiskUse>>,
     /// The ZooKeeper servers that serve at the addresses of the files. Read only if a server has to restart.
     pub servers: Vec<Serving>,
     /// The settings of each broker. Read only if a broker has to restart.

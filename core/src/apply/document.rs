@@ -43,7 +43,9 @@ pub(super) const ROLL_REASON: &str = "apply, step";
 /// The format version of a document whose job has work left, or whose change secures the cluster.
 const JOB_FORMAT: u64 = 2;
 /// That of an unfinished change with a planned pause.
-const LATEST_FORMAT: u64 = 3;
+const PAUSE_FORMAT: u64 = 3;
+/// That of an unfinished job that evens out disks.
+const LATEST_FORMAT: u64 = 4;
 /// The end of the id of a change that undoes an aborted one.
 const BACK: &str = "-back";
 const WHAT: &str = "the plan of apply";
@@ -141,8 +143,9 @@ impl Procedure for ApplyDoc {
     fn render(&self) -> String {
         let secures = |change: &Change| change.flow.stages.iter().any(Stage::is_of_securing);
         match &self.change {
+            Some(it) if it.evens_out_disks() && it.is_active(None) => json::render_as(LATEST_FORMAT, self),
             Some(it) if it.flow.pause_after_first.is_some() && !it.flow.is_over(None) => {
-                json::render_as(LATEST_FORMAT, self)
+                json::render_as(PAUSE_FORMAT, self)
             }
             Some(it) if it.job().is_some() && it.is_active(None) || secures(it) => json::render_as(JOB_FORMAT, self),
             Some(_) | None => json::render(self),
@@ -321,9 +324,13 @@ impl ApplyDoc {
 }
 
 impl Change {
-    /// The job, if an operator has requested this change. It is then the only stage.
+    /// The job, if an operator has requested this change. It then has no other stages.
     pub fn job(&self) -> Option<&Job> {
         if let Some(Stage::Move { goal }) = self.flow.stages.first() { goal.job.as_ref() } else { None }
+    }
+
+    fn evens_out_disks(&self) -> bool {
+        self.flow.stages.iter().any(|stage| matches!(stage, Stage::Move { goal } if !goal.disks.is_empty()))
     }
 
     fn title(&self) -> &'static str {
@@ -471,6 +478,7 @@ impl Change {
                     .to_owned(),
             );
         }
+        lines.extend(self.moving.evening.warning());
         lines
     }
 

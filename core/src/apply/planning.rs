@@ -8,6 +8,7 @@
 //! - The quorum changes by one member at a time.
 //! - A node stops only after its replicas have moved and its vote was removed.
 
+pub mod disks;
 mod ensemble;
 mod entries;
 mod job;

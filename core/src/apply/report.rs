@@ -54,6 +54,9 @@ pub struct NodeReport {
     pub retention: Option<BTreeMap<String, String>>,
     /// The log directories of the running broker that the files lack.
     pub removed_directories: Vec<String>,
+    /// The file systems of the running broker, if it has several log directories and the files are applied.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disks: Vec<DiskReport>,
     /// Why `kafka-node setup` must run on this node first.
     pub needs_setup: Vec<String>,
     #[serde(skip_serializing_if = "NodeSetup::is_empty")]
@@ -68,6 +71,14 @@ pub struct NodeReport {
     /// What the operator should know before the change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskReport {
+    /// The log directories on it.
+    pub paths: Vec<String>,
+    /// With the bytes of the logs that Kafka is about to delete.
+    pub free: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -119,6 +119,7 @@ impl fmt::Display for Stage {
             Stage::Reload { nodes, .. } => write!(f, "reload kafka-node on {}", named(nodes)),
             Stage::AddVoter { node, .. } => write!(f, "give the controller of {node} a vote"),
             Stage::RemoveVoter { node, .. } => write!(f, "remove the vote of the controller of {node}"),
+            Stage::Move { goal } if !goal.disks.is_empty() => f.write_str("even out the disks of each broker"),
             Stage::Move { goal: Goal { job: Some(job), .. } } => write!(f, "{job}"),
             Stage::Move { .. } => f.write_str("move replicas"),
             Stage::Restart { jvms, .. } => {

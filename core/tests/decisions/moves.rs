@@ -1,5 +1,6 @@
 //! The decisions of `membership::moves`, against a model of a cluster.
 
+mod evening;
 mod feasibility;
 mod obstacles;
 mod parallel;

@@ -1,6 +1,7 @@
 //! The planner of replica moves: examples here, random clusters in `properties`.
 
 mod cluster;
+mod disks;
 mod jobs;
 mod properties;
 

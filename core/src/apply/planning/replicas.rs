@@ -195,7 +195,7 @@ impl Planner<'_> {
         }
     }
 
-    fn check_no_foreign_move(&mut self, goal: &Goal) {
+    pub(super) fn check_no_foreign_move(&mut self, goal: &Goal) {
         // The mover takes up a copy that serves the goal. Kafka may have given it up, and then it never ends.
         let is_foreign = |transfer: &&Transfer| !transfer.empties_directory(goal) && !is_lost(transfer, goal);
         let text = match self.known.running.iter().find(is_foreign) {
@@ -251,6 +251,9 @@ impl Planner<'_> {
             && let Some(reason) = job::summary(&goal, layout, &placement)
         {
             self.add(Stage::Move { goal }, reason);
+        }
+        if self.objections.is_empty() && *job == Job::Balance {
+            self.even_out_disks(layout, &placement);
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ fn condition(config: &Config, presence: &OnlineNode, clock: i64) -> Option<Condi
 }
 
 /// The brake waits for the last minute, but a broker that is taken out needs time to catch up before then.
-fn fills_soon(disk: &DiskUse) -> bool {
+pub(crate) fn fills_soon(disk: &DiskUse) -> bool {
     const HOUR: u64 = 3600;
     disk.free < disk.size / 50 || disk.seconds_left.is_some_and(|left| left < HOUR)
 }

@@ -103,8 +103,9 @@ pub fn decide(
 
     // 3. A new plan chooses further moves. It comes after step 2, so that it knows which brokers are free. It waits for
     // the next round if this one has to be stored: a round that chooses stores nothing, and the restart of a stalled
-    // copy must count even if a later effect fails.
-    let must_save = has_grown || round.next.restarts > moving.restarts;
+    // copy must count even if a later effect fails. So must a cancellation that pauses the cleaning.
+    let has_cancelled = round.next.evening.cancelled != moving.evening.cancelled;
+    let must_save = has_grown || round.next.restarts > moving.restarts || has_cancelled;
     let plans = mode == Mode::Run && observed.scope == Scope::Whole && !moving.has_chosen() && !must_save;
     if plans && !had_batch {
         round.begin_batch();

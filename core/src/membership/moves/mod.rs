@@ -6,6 +6,7 @@
 mod batch;
 mod congestion;
 mod decision;
+mod evening;
 mod feasibility;
 mod hindrance;
 pub mod lag;
@@ -19,6 +20,7 @@ mod throttles;
 
 pub use batch::{Transfer, running};
 pub use decision::{Decision, Effect, Mode, decide};
+pub use evening::Evening;
 pub(crate) use feasibility::named;
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
 pub use hindrance::Cause;

@@ -74,11 +74,23 @@ pub(super) fn lanes(transfer: &Transfer, observed: &Observed) -> Vec<(Lane, u64)
     each.chain(sent.map(|it| (Lane::Sends(it), transfer.bytes_left(observed)))).collect()
 }
 
-/// The layout once these moves have ended. The planner knows the copies between directories already.
+/// The layout once these moves have ended. A copy between directories only counts as begun: the planner does the rest.
 pub(super) fn layout_after(copying: &[Transfer], observed: &Observed) -> Layout {
     let mut layout = observed.layout.clone();
     for transfer in copying {
-        let (Transfer::Replicas { to, .. }, Some(at)) = (transfer, observed.position(transfer.id())) else { continue };
+        let Some(at) = observed.position(transfer.id()) else { continue };
+        let to = match transfer {
+            Transfer::Replicas { to, .. } => to,
+            Transfer::Directory { broker, to, .. } => {
+                let mut directories = layout.brokers.get_mut(broker).into_iter().flat_map(|it| &mut it.directories);
+                if let Some(target) = directories.find(|it| it.path == *to)
+                    && target.arriving.iter().all(|(partition, _)| *partition != at)
+                {
+                    target.arriving.push((at, 0));
+                }
+                continue;
+            }
+        };
         let it = &mut layout.partitions[at];
         (it.replicas, it.in_sync, it.leader) = (to.clone(), to.clone(), to.first().copied());
         // Any directory may get the replica, or share its file system.

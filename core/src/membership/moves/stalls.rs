@@ -40,7 +40,8 @@ impl Stalls {
     }
 
     /// The brokers whose targets of reassignments are out of sync, and have come no closer for twice [`PATIENCE`]: the
-    /// throttles of both the leader and the follower delay them.
+    /// throttles of both the leader and the follower delay them. Without a reassignment, the same for copies between
+    /// directories.
     pub fn behind(&mut self, now: Moment, observed: &Observed) -> BTreeSet<BrokerId> {
         let mut present = BTreeMap::<BrokerId, Lag>::new();
         for (of, targets) in &observed.reassignments {
@@ -49,6 +50,14 @@ impl Stalls {
                 let (lag, size) = (present.entry(*broker).or_default(), observed.sizes.get(&(of.clone(), *broker)));
                 lag.0.push(of.clone());
                 lag.1 += partition.bytes.saturating_sub(size.copied().unwrap_or(0));
+            }
+        }
+        if observed.reassignments.is_empty() {
+            for ((of, broker), (_, copied)) in &observed.future_logs {
+                let bytes = observed.position(of).map_or(0, |at| observed.layout.partitions[at].bytes);
+                let lag = present.entry(*broker).or_default();
+                lag.0.push(of.clone());
+                lag.1 += bytes.saturating_sub(*copied);
             }
         }
         let each = present.into_iter().map(|(broker, lag)| {

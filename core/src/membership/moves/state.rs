@@ -9,7 +9,7 @@ use crate::model::settings::Resource;
 use crate::model::{BrokerId, MoveProgress};
 
 use super::congestion::Congestion;
-use super::{Key, PartitionId, Saved, Scope, Transfer};
+use super::{Evening, Key, PartitionId, Saved, Scope, Transfer};
 
 /// The part of the shared document that belongs to the moves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub struct Moving {
     pub later: (usize, u64),
     /// The settings that kafka-node may have changed.
     pub saved: Vec<Saved>,
+    #[serde(skip_serializing_if = "Evening::is_empty")]
+    pub evening: Evening,
     #[serde(skip)]
     pub memory: Memory,
 }
@@ -63,6 +65,11 @@ pub(super) enum Freed {
 }
 
 impl Moving {
+    /// What the next change takes over.
+    pub fn inherited(self) -> Moving {
+        if self.has_batch() { self } else { Moving { evening: Evening::default(), ..self } }
+    }
+
     pub fn has_batch(&self) -> bool {
         !self.batch.is_empty()
     }
@@ -144,6 +151,6 @@ impl Observed {
     /// The log directory in which `broker` has the partition at this position.
     pub(super) fn directory(&self, position: usize, broker: BrokerId) -> Option<&String> {
         let mut directories = self.layout.brokers.get(&broker)?.directories.iter();
-        directories.find(|directory| directory.partitions.contains(&position)).map(|directory| &directory.path)
+        directories.find(|it| it.partitions.binary_search(&position).is_ok()).map(|it| &it.path)
     }
 }

@@ -18,6 +18,13 @@ pub enum Kind {
     Tiny,
 }
 
+impl Kind {
+    /// The kind and the weight of a partition of this size.
+    pub fn of(bytes: u64) -> (Kind, u64) {
+        if bytes < TINY { (Kind::Tiny, TINY) } else { (Kind::Data, bytes) }
+    }
+}
+
 /// Brokers are named by their index in `brokers`, and partitions by their index in the layout.
 #[derive(Clone)]
 pub struct Draft<'a> {
@@ -107,8 +114,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn weight(&self, partition: usize) -> (Kind, u64) {
-        let bytes = self.bytes(partition);
-        if bytes < TINY { (Kind::Tiny, TINY) } else { (Kind::Data, bytes) }
+        Kind::of(self.bytes(partition))
     }
 
     /// A new replica copies from the leader.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::disks::BrokerDisks;
 use crate::model::BrokerId;
 
 /// Where the replicas of a cluster are.
@@ -78,7 +79,7 @@ pub struct Directory {
     pub path: String,
     /// `None` if neither the broker nor its node tells.
     pub space: Option<Space>,
-    /// Indexes into [`Layout::partitions`].
+    /// Indexes into [`Layout::partitions`], in ascending order.
     pub partitions: Vec<usize>,
     /// The partitions that are being copied here from another directory, each with the bytes that have arrived.
     pub arriving: Vec<(usize, u64)>,
@@ -122,6 +123,9 @@ pub struct Goal {
     /// if they were even.
     #[serde(skip_serializing_if = "are_empty")]
     pub fullest_first: [Vec<BrokerId>; 2],
+    /// For the last stage of [`Job::Balance`]: the brokers whose disks are evened out. Nothing else moves in that stage.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub disks: Vec<BrokerDisks>,
 }
 
 fn are_empty(lists: &[Vec<BrokerId>; 2]) -> bool {
@@ -146,7 +150,7 @@ impl Goal {
 pub enum Job {
     /// Each partition of these topics gets at least `factor` replicas. No topic means all topics.
     Raise { factor: usize, topics: Vec<String> },
-    /// The brokers get equal bytes and equal numbers of leaders.
+    /// The brokers get equal bytes and equal numbers of leaders, and the disks of each become equally full.
     Balance,
 }
 

@@ -2,9 +2,11 @@
 //!
 //! A plan is not stored: its first moves run, and the rest is planned again. That ends, because every move takes a
 //! replica off a broker or directory that leaves, or takes a replica or a leader from an old broker to a new one, or
-//! adds a replica that a partition lacks. Replicas move between old brokers only on request (`balance`).
+//! adds a replica that a partition lacks. Replicas move between old brokers only on request (`balance`), and so do
+//! replicas between disks that stay (`disks`).
 
 mod balance;
+mod disks;
 mod draft;
 mod drain;
 mod fill;
@@ -15,12 +17,16 @@ mod room;
 use std::collections::BTreeSet;
 
 pub use balance::uneven;
+pub use disks::{BrokerDisks, Disk, Evened};
 use draft::{Draft, Kind};
 pub use layout::{Broker, Directory, Goal, Job, Layout, MinInsync, Move, Partition, Placement, Space};
 
 /// The moves that reach `goal`. A fill and a balance take what they can get, so they add to
 /// [`Placement::unplaced`] only what they cannot judge.
 pub fn plan(layout: &Layout, goal: &Goal) -> Placement {
+    if !goal.disks.is_empty() {
+        return disks::plan(layout, &goal.disks);
+    }
     let mut draft = Draft::new(layout, goal);
     let mut unplaced = drain::Unplaced::new();
     // What must move gets the room first.

@@ -3,6 +3,7 @@
 //!
 //! The census asks as a client would. It reads no setting: a broker that has forgotten its retention still reports it.
 
+mod disks;
 mod pastes;
 #[path = "../../../support/subcommands.rs"]
 #[allow(dead_code)] // `tests/functions` needs the other lists

@@ -71,7 +71,8 @@ impl Decider<'_> {
     /// Returns the valid moves of a new plan, and why replicas have no place.
     fn plan(&mut self, layout: &Layout) -> (Vec<Transfer>, Vec<String>) {
         let observed = self.observed;
-        let placement = plan(layout, self.goal);
+        let mut placement = plan(layout, self.goal);
+        self.next.evening.limit(self.goal, &mut placement);
         let planned = Vec::from_iter(placement.moves.iter().filter_map(|it| Transfer::of(it, observed)));
 
         // The plan has the copies between directories that run, unless their target is too full.

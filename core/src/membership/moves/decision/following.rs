@@ -106,6 +106,15 @@ impl Decider<'_> {
         if !is_glance {
             self.discard_stalled(awaited);
         }
+        if self.mode == Mode::Abort
+            && let Some(Transfer::Directory { of: (topic, index), broker, .. }) = awaited.first()
+            && running.contains(&awaited[0])
+        {
+            self.waits.get_or_insert(Wait::Other(format!(
+                "broker {broker} completes its copy of {topic}-{index}, because Kafka before 4.2 stops the retention of a \
+                 partition whose copy is cancelled"
+            )));
+        }
         // While replicas are copied for the goal, the progress says enough.
         let shows_progress = self.mode == Mode::Run && !self.copying.is_empty();
         if self.waits.is_none()
@@ -155,13 +164,16 @@ impl Decider<'_> {
     /// Accounts for the moves that have left the batch.
     fn release(&mut self, gone: &[&(Transfer, Phase)]) {
         let observed = self.observed;
-        let Moving { later, restarts, memory, .. } = &mut self.next;
+        let Moving { later, restarts, evening, memory, .. } = &mut self.next;
         let load = Load::of(&self.copying, observed);
         // A broker with less left to copy would be idle before the next regular plan.
         let reserve = self.throttle.saturating_mul(BETWEEN_PLANS.as_secs());
         for (transfer, phase) in gone {
             let have_work = transfer.receivers().iter().map(|it| load.bytes_to(*it)).min() > Some(reserve);
             memory.freed = memory.freed.max(if have_work { Freed::Place } else { Freed::Broker });
+            if matches!((transfer, phase), (Transfer::Directory { .. }, Phase::Complete)) {
+                evening.count_copy();
+            }
             let was_cancelled = memory.congestion.cancelled.remove(transfer.id());
             match (transfer, phase) {
                 (_, Phase::Pending | Phase::Obsolete) if was_cancelled => {

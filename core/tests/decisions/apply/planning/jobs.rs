@@ -1,6 +1,9 @@
 //! What a job plans, notes and refuses.
 
+use kafka_node_core::apply::report::DiskReport;
+use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::membership::placement::{Goal, Job, MinInsync};
+use kafka_node_core::model::DiskUse;
 
 use super::*;
 
@@ -139,4 +142,74 @@ fn the_shared_topic_gets_three_replicas_after_a_third_broker_is_filled() {
     assert_eq!(jobs(&[1, 2], "__kafka_node"), [None, Some(raise)]);
     assert_eq!(jobs(&[1, 2], "another"), [None]);
     assert_eq!(jobs(&[1, 2, 3], "__kafka_node"), [], "as the first stage it would be an operator's job");
+}
+
+impl Case {
+    /// Each broker has its replicas in `/a`, and an empty `/b`. Both disks have room for 4000 MB.
+    fn with_second_disks(self) -> Case {
+        self.job(Job::Balance).with(|known| {
+            let Layout { brokers, partitions, .. } = known.layout.as_mut().unwrap();
+            for ((id, broker), report) in brokers.iter_mut().zip(&mut known.reports) {
+                let own = Vec::from_iter((0..partitions.len()).filter(|&at| partitions[at].replicas.contains(id)));
+                for (path, partitions) in [("/a", own), ("/b", Vec::new())] {
+                    let free = (4000 - 100 * partitions.len() as u64) * MIB;
+                    report.disks.push(DiskReport { paths: vec![format!("{path}/")], free });
+                    broker.directories.push(Directory { path: path.to_owned(), partitions, ..Directory::default() });
+                }
+            }
+        })
+    }
+}
+
+#[test]
+fn a_balance_evens_out_the_disks_after_the_brokers() {
+    let line = |node| format!("{node}: /a 800 MB -> 400 MB, /b 0 MB -> 400 MB\n");
+    let lines = String::from_iter(["n1", "n2", "n3"].map(line));
+    let only_disks = format!("even out the disks of each broker\n{lines}replicas: 12, to copy: 1200 MB");
+    assert_eq!(three_nodes().with_second_disks().shown(), [only_disks]);
+
+    // The replicas that leave n1 are not copied there first.
+    let both = three_nodes().lopsided().with_second_disks().shown();
+    assert!(both[0].starts_with("even out the brokers\n") && both.len() == 2, "{both:?}");
+    assert!(
+        both[1].contains("n1: /a 400 MB -> 200 MB") && both[1].contains("replicas: 2, to copy: 200 MB\nthis is an")
+    );
+
+    three_nodes().with_second_disks().with(|known| known.running = with_batch().batch).is_refused("being reassigned");
+    assert_eq!(three_nodes().with_second_disks().raise(2, &[]).shown(), NOTHING);
+}
+
+#[test]
+fn disks_that_are_not_evened_out_are_named() {
+    let case = || three_nodes().with_second_disks();
+    let on = |release: &'static str| case().all(|it| it.kafka = release.to_owned());
+    let old = on("3.7.2").shown();
+    assert!(matches!(&old[..], [it] if it.starts_with("the disks of n1, n2, n3 are not evened out: before Kafka 3.8")));
+    assert_eq!(["3.8.0", "4.1.1", "4.2.0"].map(|it| on(it).goal().disks[0].finishes_copies), [true, true, false]);
+
+    let one_file_system = DiskReport { paths: vec!["/a".to_owned(), "/b".to_owned()], free: 3200 * MIB };
+    assert_eq!(on("2.6.0").all(|it| it.disks = vec![one_file_system.clone()]).shown(), NOTHING);
+
+    let filling = DiskUse { paths: vec!["/b".to_owned()], seconds_left: Some(60), ..DiskUse::default() };
+    let closed = case().on("n1", |it| it.disks.truncate(1)).with(|known| {
+        known.layout.as_mut().unwrap().brokers.get_mut(&BrokerId(2)).unwrap().cordoned = vec!["/b".to_owned()];
+        known.seen.disks.insert("n3".to_owned(), vec![filling]);
+    });
+    let notes = [
+        "the disks of n1 are left out: it could not measure them",
+        "/b of n2 gets no replica from another disk: cordoned.log.dirs closes it",
+        "/b of n3 gets no replica from another disk: its disk is about to fill up",
+    ];
+    assert_eq!(closed.shown(), notes);
+}
+
+#[test]
+fn a_release_that_cannot_even_out_disks_refuses_the_unfinished_job() {
+    let mut doc = ApplyDoc::default();
+    let job = doc.change.insert(change(&[Stage::Move { goal: three_nodes().with_second_disks().goal() }]));
+    assert_eq!(job.job(), Some(&Job::Balance));
+    assert!(doc.render().contains("\"v\":4"), "{}", doc.render());
+    assert_eq!(ApplyDoc::parse(doc.render().as_bytes()), Ok(doc.clone()));
+    doc.change.iter_mut().for_each(|job| job.complete(""));
+    assert!(doc.render().contains("\"v\":1"), "{}", doc.render());
 }

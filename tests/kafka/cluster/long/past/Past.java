@@ -54,6 +54,8 @@ public class Past {
             case "fill" -> fill();
             case "expire" -> write(Map.of(), "expiring", PARTITIONS, 40, 1, 10);
             case "later" -> write(Map.of(), "later", PARTITIONS, 25, 20, 10);
+            case "bulk" -> write(Map.of(), "bulk", Integer.parseInt(words[1]), 0, 30, 50_000);
+            case "count" -> read(words[1], Integer.parseInt(words[2]), administrator, "read_committed").size() + " records";
             case "bytes" -> "" + sizes(words[1]).values().stream().flatMap(List::stream).mapToLong(it -> it).sum();
             case "replicas" -> compareReplicas(words[1]);
             case "records" -> records(words[1], words.length > 2 ? words[2] : administrator);
@@ -195,11 +197,16 @@ public class Past {
     }
 
     static List<ConsumerRecord<String, String>> read(String topic, String file, String isolation) throws Exception {
+        return read(topic, PARTITIONS, file, isolation);
+    }
+
+    static List<ConsumerRecord<String, String>> read(String topic, int count, String file, String isolation) throws Exception {
+        List<TopicPartition> partitions = IntStream.range(0, count).mapToObj(index -> new TopicPartition(topic, index)).toList();
         List<ConsumerRecord<String, String>> records = new ArrayList<>();
         try (Consumer<String, String> consumer = consumer(file, Map.of("isolation.level", isolation))) {
-            consumer.assign(partitions(topic));
-            consumer.seekToBeginning(partitions(topic));
-            Map<TopicPartition, Long> ends = consumer.endOffsets(partitions(topic));
+            consumer.assign(partitions);
+            consumer.seekToBeginning(partitions);
+            Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
             long limit = System.nanoTime() + LIMIT.toNanos();
             while (ends.keySet().stream().anyMatch(it -> consumer.position(it) < ends.get(it)) && System.nanoTime() < limit) {
                 consumer.poll(Duration.ofMillis(50)).forEach(records::add);
