@@ -127,7 +127,7 @@ enum ApplyVerb {
     },
     /// Even out the bytes and the leaders of the brokers, and the disks of each, once
     ///
-    /// Does nothing if no broker and no disk would gain or lose 5 % of its share. Disks need Kafka 3.8 or later.
+    /// Does nothing if no broker and no disk would gain or lose 5 % of its share. Disks need Kafka 4.2 or later.
     Balance(StartArgs),
     /// Show the last change or job
     Status(StatusArgs),
@@ -590,10 +590,7 @@ fn conclude(change: &Change, state: &RollState, until_pause: bool) -> Option<End
             (Exit::TryLater, format!("{by} has paused the {what}\n  help: {help}"))
         }
         RollState::Running | RollState::Paused { .. } => return None,
-        RollState::Done => {
-            let warning = change.moving.evening.warning().map(|it| format!("\n{it}"));
-            (Exit::Yes, format!("the {what} is done{}", removed.chain(warning).collect::<String>()))
-        }
+        RollState::Done => (Exit::Yes, format!("the {what} is done{}", removed.collect::<String>())),
         RollState::Aborted { .. } if change.is_way_back() && change.flow.stage().is_none() => {
             (Exit::No, format!("the cluster is open again\n  help: remove [security] enabled, or secure it: {again}"))
         }

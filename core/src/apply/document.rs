@@ -478,7 +478,6 @@ impl Change {
                     .to_owned(),
             );
         }
-        lines.extend(self.moving.evening.warning());
         lines
     }
 

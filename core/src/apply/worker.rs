@@ -206,7 +206,14 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         match task {
             Task::Do(action) => return Ok(self.site.act(action, change, &mut self.moving, outcome).await?.into()),
             Task::Require(action) => return self.require(action, change, outcome).await,
-            Task::Moves(goal, mode) => return Ok(self.moves(change, goal, *mode).await?.into()),
+            Task::Moves(goal, mode) => {
+                let round = self.moves(change, goal, *mode).await?;
+                let Round::Outdated(reason) = &round else { return Ok(round.into()) };
+                // The next duty halts the moves.
+                let node = self.node.clone();
+                self.save(change, |stored| stored.stop(&node, ObjectionCode::StepFailed, reason)).await?;
+                return Ok(Next::Duty);
+            }
             // Whatever the result, the next task follows: it may be the repair that these moves need.
             Task::Tend(goal) => drop(self.moves(change, goal, Mode::Abort).await),
             Task::Renew => self.renew(change).await?,

@@ -11,11 +11,9 @@ pub enum KafkaFault {
     /// A starting broker loads its stored settings from its last snapshot. If the last setting of the broker or of the
     /// cluster was deleted after that, nothing removes the old values (`DynamicBrokerConfig.readDynamicBrokerConfigsFromSnapshot`).
     RevivesSettings,
-    /// KAFKA-19458. After a copy between disks that was cancelled, retention and compaction skip the partition until the
-    /// broker restarts.
+    /// KAFKA-19458, and before 3.8 also KAFKA-16709. After a copy between disks that was cancelled, retention and
+    /// compaction skip the partition until the broker restarts.
     PausesCleaning,
-    /// KAFKA-16709. The same after a copy that was completed, if the partition got a new leader during it.
-    PausesCleaningAtElections,
     /// KAFKA-16082, 16234 and 16297, only with KRaft. After a copy between disks the controller has the wrong directory,
     /// or a crash during one takes a directory offline.
     MisplacesCopies,
@@ -36,7 +34,6 @@ impl KafkaFault {
             KafkaFault::ForgetsTimes => &[(ALWAYS, &[3, 7, 2]), (&[3, 8], &[3, 8, 1])],
             KafkaFault::RevivesSettings => &[(&[4, 1], NOT_FIXED)],
             KafkaFault::PausesCleaning => &[(ALWAYS, &[4, 2])],
-            KafkaFault::PausesCleaningAtElections => &[(ALWAYS, &[3, 8])],
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
             KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
         }
@@ -62,7 +59,6 @@ mod tests {
         assert_eq!(having(KafkaFault::ForgetsTimes), ["", "2.6.0", "3.7.0", "3.7.1", "3.8.0", "7.8.2-ccs"]);
         assert_eq!(having(KafkaFault::RevivesSettings), ["4.1.0", "4.2.0"]);
         assert_eq!(having(KafkaFault::PausesCleaning), releases[..10]);
-        assert_eq!(having(KafkaFault::PausesCleaningAtElections), releases[..5]);
         assert_eq!(having(KafkaFault::MisplacesCopies), ["3.7.0"]);
     }
 }

@@ -62,6 +62,7 @@ impl Mover {
             self.min_insync.clone_from(&observed.layout.min_insync);
         }
         let now = Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed());
+        observed.now = now;
         observed.stalled = self.stalls.notice(now, &observed);
         observed.behind = self.stalls.behind(now, &observed);
         let values = self.cluster.insert(cluster).values(config, store, &observed, &topics, deadline).await?;

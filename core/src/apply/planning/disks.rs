@@ -8,21 +8,21 @@ use crate::apply::report::NodeReport;
 use crate::apply::stage::{Stage, named};
 use crate::cluster::safety::absence::fills_soon;
 use crate::config::Node;
-use crate::membership::placement::{Broker, BrokerDisks, Disk, Evened, Goal, Job, Layout, Move, Placement};
+use crate::membership::placement::{Broker, BrokerDisks, Disk, Evened, Goal, Job, Layout, Move, Partition, Placement};
 use crate::model::{BrokerId, KafkaFault, Role, size};
 
 use super::Planner;
 
 /// The number of brokers whose disks the plan lists.
 const LISTED: usize = 6;
-const UNSAFE: &str =
-    "before Kafka 3.8, a copy between disks can stop the retention of its partition (KAFKA-16709); upgrade Kafka first";
+const UNSAFE: &str = "before Kafka 4.2, a copy between disks can stop the retention of its partition (KAFKA-19458), or \
+                      take a sound disk offline (KAFKA-19571); upgrade Kafka first";
 
 /// What the plan says about a log directory that a broker of this release gets.
 pub fn note_on_new_directory(release: &str) -> String {
     let start = "Kafka puts only new partitions into a new log directory";
-    if KafkaFault::PausesCleaningAtElections.is_in(release) {
-        format!("{start}; from Kafka 3.8 on, kafka-node apply balance moves existing ones there")
+    if KafkaFault::PausesCleaning.is_in(release) {
+        format!("{start}; from Kafka 4.2 on, kafka-node apply balance moves existing ones there")
     } else {
         format!("{start}; to move existing ones there, run afterwards: kafka-node apply balance")
     }
@@ -36,6 +36,7 @@ impl Planner<'_> {
         let mut goal = Goal { job: Some(Job::Balance), ..Goal::default() };
         let mut too_old = Vec::new();
         let mut shown = Vec::new();
+        let mut held = BTreeSet::<usize>::new();
         for node in self.config.nodes_with(Role::Kafka) {
             if node.leaves {
                 goal.drain.push(node.broker);
@@ -53,13 +54,13 @@ impl Planner<'_> {
             if disks.len() < 2 {
                 continue;
             }
-            if KafkaFault::PausesCleaningAtElections.is_in(&report.kafka) {
+            if KafkaFault::PausesCleaning.is_in(&report.kafka) {
                 too_old.push(report.node.clone());
                 continue;
             }
             self.note_closed_disks(node, broker, &disks);
-            let finishes_copies = KafkaFault::PausesCleaning.is_in(&report.kafka);
-            let of_broker = BrokerDisks { broker: node.broker, disks, finishes_copies };
+            held.extend(broker.directories.iter().flat_map(|it| &it.partitions).copied());
+            let of_broker = BrokerDisks { broker: node.broker, disks };
             let evened = of_broker.even_out(&expected);
             if evened.is_worthwhile || changed.contains(&node.broker) {
                 shown.push((line(node, &of_broker, &evened), evened.placement));
@@ -69,6 +70,7 @@ impl Planner<'_> {
         if !too_old.is_empty() {
             self.planned.notes.push(format!("the disks of {} are not evened out: {UNSAFE}", named(&too_old)));
         }
+        self.note_partitions_that_stay(layout, &held);
         if goal.disks.is_empty() {
             return;
         }
@@ -98,6 +100,21 @@ impl Planner<'_> {
             }
         }
         (disks.iter().map(|it| it.paths.len()).sum::<usize>() == broker.directories.len()).then_some(disks)
+    }
+
+    /// `held` are the partitions of the brokers whose disks could be evened out.
+    fn note_partitions_that_stay(&mut self, layout: &Layout, held: &BTreeSet<usize>) {
+        let staying = held.iter().map(|&at| &layout.partitions[at]).filter(|it| it.bytes > 0 && !it.is_redundant());
+        let (single, lagging): (Vec<&Partition>, Vec<&Partition>) = staying.partition(|it| it.replicas.len() < 2);
+        for (partitions, kind) in [(single, "partitions with one replica"), (lagging, "under-replicated partitions")] {
+            if let Some(Partition { topic, index, .. }) = partitions.first().copied() {
+                self.planned.notes.push(format!(
+                    "{kind} stay on their disks, because a power cut right after a copy could lose their records: {} in \
+                     all, such as {topic}-{index}",
+                    partitions.len()
+                ));
+            }
+        }
     }
 
     fn note_closed_disks(&mut self, node: &Node, broker: &Broker, disks: &[Disk]) {

@@ -19,6 +19,7 @@ use crate::model::settings::Alteration;
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
+use super::evening::reason_to_stop;
 use super::hindrance::{Cause, Hindrance};
 use super::{Moving, Observed, PartitionId, Scope, Transfer, Values};
 
@@ -28,7 +29,7 @@ const MOST_ELECTIONS: usize = 52;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Run,
-    /// Lets the moves that have started end, and cancels those that are stuck.
+    /// Lets the moves that have started end, and cancels those that are stuck or only even out disks.
     Pause,
     /// Cancels the moves that have started.
     Abort,
@@ -59,7 +60,8 @@ pub struct Decision {
     /// The state and the result after all effects have succeeded.
     pub moving: Moving,
     /// Done means that the throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only
-    /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains.
+    /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains. Outdated means that the
+    /// job has to stop.
     pub round: Round,
     /// Moves are about to start or end, or elections are ready, so the next round should not wait long.
     pub hurries: bool,
@@ -89,6 +91,14 @@ pub fn decide(
         hurries: false,
     };
 
+    round.next.age_copies(observed.now);
+    if mode == Mode::Run
+        && let Some(reason) = reason_to_stop(goal, &moving.batch, observed)
+    {
+        round.next.memory.chosen.clear();
+        return Decision { effects: Vec::new(), moving: round.next, round: Round::Outdated(reason), hurries: false };
+    }
+
     // 1. The moves that the last round has chosen join the batch. They could not join at once: only this round has
     // read the settings of their topics.
     let has_grown = round.admit_chosen();
@@ -103,9 +113,8 @@ pub fn decide(
 
     // 3. A new plan chooses further moves. It comes after step 2, so that it knows which brokers are free. It waits for
     // the next round if this one has to be stored: a round that chooses stores nothing, and the restart of a stalled
-    // copy must count even if a later effect fails. So must a cancellation that pauses the cleaning.
-    let has_cancelled = round.next.evening.cancelled != moving.evening.cancelled;
-    let must_save = has_grown || round.next.restarts > moving.restarts || has_cancelled;
+    // copy must count even if a later effect fails.
+    let must_save = has_grown || round.next.restarts > moving.restarts;
     let plans = mode == Mode::Run && observed.scope == Scope::Whole && !moving.has_chosen() && !must_save;
     if plans && !had_batch {
         round.begin_batch();
@@ -205,7 +214,9 @@ impl Decider<'_> {
     }
 
     fn is_possible(&self, transfer: &Transfer) -> bool {
-        transfer.cannot_start(self.observed, self.goal).is_none()
+        let is_safe =
+            self.goal.disks.is_empty() || transfer.partition(self.observed).is_some_and(Partition::is_redundant);
+        is_safe && transfer.cannot_start(self.observed, self.goal).is_none()
     }
 
     fn elect(&mut self, partitions: Vec<&Partition>, most: usize) {

@@ -1,26 +1,37 @@
-//! What the moves remember while they even out the disks of the brokers. Unlike the removal of a disk, that work has no
-//! natural end, and no restart follows it.
+//! What the moves add while they even out the disks of the brokers. That work is optional and has no natural end, so it
+//! has a limit, and gives way to any risk.
+//!
+//! Kafka replaces a replica by its copy without a sync (`LogManager.replaceCurrentWithFutureLog`), and deletes the source.
+//! If all replicas of a partition were that fresh, a power cut of all nodes would lose old records. So they take turns.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::membership::placement::{Goal, Placement};
-use crate::model::BrokerId;
+use crate::model::{BrokerId, Moment};
+
+use super::batch::Phase;
+use super::{Moving, Observed, PartitionId, Transfer};
 
 /// The work ends after this many times the copies of its first plan, however the partitions grow and shrink meanwhile.
 const MOST_PLANS: usize = 2;
+/// By default, Linux writes a page once it is 30 s old, and looks for such pages every 5 s.
+const UNTIL_WRITTEN: Duration = Duration::from_secs(35);
+/// The percent of its target that the rest of a copy must leave free. A start needs more, so a partition may grow.
+const FREE_ON_TARGET: u64 = 5;
+/// The percent of its source that must be free, because Kafka deletes no records of a partition during its copy.
+const FREE_ON_SOURCE: u64 = 2;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Evening {
     /// `None` before the first plan.
     copies_left: Option<usize>,
-    /// The brokers on which a cancelled copy would pause the cleaning of its partition. They are not read from the goal,
-    /// because the next change can inherit the copies.
-    finishing: BTreeSet<BrokerId>,
-    /// Those of them on which a copy was cancelled all the same.
-    pub(super) cancelled: BTreeSet<BrokerId>,
+    /// [`FreshCopies`] is not empty. The list itself could be too long for the document.
+    has_fresh_copies: bool,
 }
 
 impl Evening {
@@ -28,37 +39,125 @@ impl Evening {
         *self == Evening::default()
     }
 
+    /// The next job has its own limit, but may follow at once.
+    pub(super) fn for_next_job(&self) -> Evening {
+        Evening { copies_left: None, has_fresh_copies: self.has_fresh_copies }
+    }
+
     /// Takes note of a new plan, and empties it if the copies are used up.
     pub(super) fn limit(&mut self, goal: &Goal, placement: &mut Placement) {
-        self.finishing = goal.disks.iter().filter(|it| it.finishes_copies).map(|it| it.broker).collect();
-        if !goal.disks.is_empty() && *self.copies_left.get_or_insert(MOST_PLANS * placement.moves.len()) == 0 {
+        if goal.disks.is_empty() {
+            return;
+        }
+        if self.copies_left == Some(0) {
             *placement = Placement::default();
+        } else if !placement.moves.is_empty() {
+            self.copies_left.get_or_insert(MOST_PLANS * placement.moves.len());
         }
     }
 
-    pub(super) fn count_copy(&mut self) {
-        self.copies_left = self.copies_left.map(|left| left.saturating_sub(1));
-    }
-
-    pub(super) fn finishes(&self, broker: BrokerId) -> bool {
-        self.finishing.contains(&broker)
-    }
-
-    pub(super) fn note_cancellation(&mut self, broker: BrokerId) {
-        if self.finishes(broker) {
-            self.cancelled.insert(broker);
+    /// Takes note of a move that leaves the batch. One that looks pending may have been copied there and back.
+    pub(super) fn release(&mut self, transfer: &Transfer, phase: Phase, fresh: &mut FreshCopies, now: Moment) {
+        if let (Transfer::Directory { of, broker, .. }, Some(left)) = (transfer, self.copies_left) {
+            self.copies_left = Some(left.saturating_sub(usize::from(phase == Phase::Complete)));
+            self.has_fresh_copies = true;
+            fresh.ended.insert(of.clone(), (*broker, now));
         }
     }
+}
 
-    /// The restart that a cancelled copy needs.
-    pub fn warning(&self) -> Option<String> {
-        let brokers = Vec::from_iter(self.cancelled.iter().map(|id| format!("broker {id}"))).join(", ");
-        (!brokers.is_empty()).then(|| {
-            format!(
-                "warning: a stuck copy between disks was cancelled on {brokers}; Kafka before 4.2 then neither deletes nor \
-                 compacts that partition until the broker restarts (KAFKA-19458)\n  help: unless it has restarted since, \
-                 run kafka-node roll restart"
-            )
-        })
+/// The copies that Linux may not have written yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct FreshCopies {
+    ended: BTreeMap<PartitionId, (BrokerId, Moment)>,
+    /// When this process has learnt that an earlier one knew such copies. They may be of any partition.
+    inherited: Option<Moment>,
+}
+
+impl FreshCopies {
+    fn is_empty(&self) -> bool {
+        self.ended.is_empty() && self.inherited.is_none()
     }
+
+    fn holds_back(&self, transfer: &Transfer) -> bool {
+        let is_of_another = |(broker, _): &(BrokerId, Moment)| !transfer.targets().contains(broker);
+        self.inherited.is_some() || self.ended.get(transfer.id()).is_some_and(is_of_another)
+    }
+
+    /// Keeps at most one copy of each partition, and none beside one of the `batch` or a fresh one. Partitions with
+    /// several copies come first, so that the others fill their waits.
+    pub(super) fn take_turns(&self, possible: &mut Vec<Transfer>, batch: &[Transfer]) {
+        let mut copies = BTreeMap::<PartitionId, usize>::new();
+        for transfer in possible.iter() {
+            *copies.entry(transfer.id().clone()).or_default() += 1;
+        }
+        possible.sort_by_cached_key(|it| Reverse(copies[it.id()]));
+        let mut taken: BTreeSet<PartitionId> = batch.iter().map(|it| it.id().clone()).collect();
+        possible.retain(|it| !self.holds_back(it) && taken.insert(it.id().clone()));
+    }
+
+    /// Why one of the `planned` copies does not begin yet.
+    pub(super) fn reason_to_wait(&self, planned: &[Transfer]) -> Option<String> {
+        let (topic, index) = planned.iter().find(|it| self.holds_back(it))?.id();
+        Some(format!(
+            "the copy of {topic}-{index} waits up to {} s, until Linux has written the last copies to disk, so that a \
+             power cut cannot hit all replicas of a partition",
+            UNTIL_WRITTEN.as_secs()
+        ))
+    }
+}
+
+impl Moving {
+    /// Forgets the copies that Linux has written by `now`.
+    pub(super) fn age_copies(&mut self, now: Moment) {
+        let fresh = &mut self.memory.fresh;
+        if self.evening.has_fresh_copies && fresh.is_empty() {
+            fresh.inherited = Some(now);
+        }
+        fresh.ended.retain(|_, (_, at)| now.since(*at) < UNTIL_WRITTEN);
+        fresh.inherited = fresh.inherited.filter(|at| now.since(*at) < UNTIL_WRITTEN);
+        self.evening.has_fresh_copies = !fresh.is_empty();
+    }
+}
+
+/// Why the job has to stop. Like a pause, that cancels its copies.
+pub(super) fn reason_to_stop(goal: &Goal, batch: &[Transfer], observed: &Observed) -> Option<String> {
+    for of_broker in &goal.disks {
+        let id = of_broker.broker;
+        let Some(broker) = observed.layout.brokers.get(&id) else { continue };
+        if let Some(path) = broker.offline.first() {
+            return Some(format!(
+                "the log directory {path} of broker {id} is offline; restart that node, and replace the disk if that does \
+                 not help"
+            ));
+        }
+        for disk in &of_broker.disks {
+            let mut own = broker.directories.iter().filter(|it| disk.paths.contains(&it.path));
+            let Some((path, space)) = own.find_map(|it| it.space.map(|space| (&it.path, space))) else { continue };
+            let mut awaited = 0;
+            for transfer in batch.iter().filter(|it| it.targets() == [id]) {
+                let Transfer::Directory { of: (topic, index), from, to, .. } = transfer else { continue };
+                let phase = transfer.phase(observed);
+                if matches!(phase, Phase::Pending | Phase::Running)
+                    && disk.paths.contains(from)
+                    && space.free < space.total / 100 * FREE_ON_SOURCE
+                {
+                    return Some(format!(
+                        "{path} of broker {id} is about to fill up, and Kafka deletes no old records of {topic}-{index} \
+                         while it is copied; free some space first"
+                    ));
+                }
+                if phase == Phase::Running && disk.paths.contains(to) {
+                    awaited += transfer.bytes_left(observed);
+                    if space.free < awaited + space.total / 100 * FREE_ON_TARGET {
+                        return Some(format!(
+                            "the copy of {topic}-{index} no longer fits into {to} of broker {id}; if the partition grows \
+                             faster than it is copied, raise the throttle"
+                        ));
+                    }
+                }
+            }
+        }
+    }
+    None
 }

@@ -72,7 +72,12 @@ impl Transfer {
     /// Why this move, which has started, does not end.
     pub(super) fn cannot_end(&self, observed: &Observed) -> Option<Hindrance> {
         self.hindrance(observed, |id, partition| {
-            (observed.behind.contains(&id) && self.awaits(id, partition, observed)).then_some(Cause::Behind)
+            let lags = match self {
+                Transfer::Replicas { .. } => self.awaits(id, partition, observed),
+                // Beside a reassignment, `behind` is about that. A higher throttle does not help a stalled copy.
+                Transfer::Directory { .. } => observed.reassignments.is_empty() && !observed.stalled.contains(&id),
+            };
+            (observed.behind.contains(&id) && lags).then_some(Cause::Behind)
         })
     }
 

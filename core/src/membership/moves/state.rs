@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::membership::placement::Layout;
 use crate::model::settings::Resource;
-use crate::model::{BrokerId, MoveProgress};
+use crate::model::{BrokerId, Moment, MoveProgress};
 
 use super::congestion::Congestion;
+use super::evening::FreshCopies;
 use super::{Evening, Key, PartitionId, Saved, Scope, Transfer};
 
 /// The part of the shared document that belongs to the moves.
@@ -47,6 +48,7 @@ pub struct Memory {
     pub(super) may_grow: bool,
     pub(super) freed: Freed,
     pub(super) congestion: Congestion,
+    pub(super) fresh: FreshCopies,
     /// The rounds since a move has started.
     pub(super) since_start: u8,
     /// The partitions and bytes by which new plans have changed `later`. That is no progress.
@@ -67,7 +69,7 @@ pub(super) enum Freed {
 impl Moving {
     /// What the next change takes over.
     pub fn inherited(self) -> Moving {
-        if self.has_batch() { self } else { Moving { evening: Evening::default(), ..self } }
+        if self.has_batch() { self } else { Moving { evening: self.evening.for_next_job(), ..self } }
     }
 
     pub fn has_batch(&self) -> bool {
@@ -111,6 +113,8 @@ impl Moving {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
     pub scope: Scope,
+    /// When the reading had ended, by the clock of this process.
+    pub now: Moment,
     /// A partition that is being reassigned has its old and its new replicas.
     pub layout: Layout,
     /// The target of each reassignment in progress, whichever program started it.
@@ -123,7 +127,7 @@ pub struct Observed {
     pub other_future_logs: BTreeMap<(PartitionId, BrokerId), u64>,
     /// The brokers that have stopped copying these.
     pub stalled: BTreeSet<BrokerId>,
-    /// The brokers whose replicas in these reassignments have stopped coming closer to their leaders.
+    /// The brokers whose replicas in these reassignments, or else whose copies, have stopped coming closer to their sources.
     pub behind: BTreeSet<BrokerId>,
     /// The brokers that are registered, but do not respond. The layout has them as down.
     pub silent: BTreeSet<BrokerId>,

@@ -29,8 +29,6 @@ const LONGEST_FILE_NAME: usize = 255;
 pub struct BrokerDisks {
     pub broker: BrokerId,
     pub disks: Vec<Disk>,
-    /// Its release has [`crate::model::KafkaFault::PausesCleaning`], so a copy is cancelled only if it would never end.
-    pub finishes_copies: bool,
 }
 
 /// A file system with log directories.
@@ -56,6 +54,9 @@ pub(super) fn plan(layout: &Layout, all: &[BrokerDisks]) -> Placement {
     let mut placement = Placement::default();
     for of_broker in all {
         let mut own = of_broker.even_out(layout).placement;
+        if own.moves.is_empty() {
+            placement.unplaced.extend(of_broker.awaited_partition(layout));
+        }
         placement.moves.append(&mut own.moves);
         placement.bytes += own.bytes;
     }
@@ -63,6 +64,18 @@ pub(super) fn plan(layout: &Layout, all: &[BrokerDisks]) -> Placement {
 }
 
 impl BrokerDisks {
+    /// The reason to wait if the disks are uneven only because partitions are under-replicated, as after a restart.
+    fn awaited_partition(&self, layout: &Layout) -> Option<String> {
+        let id = self.broker;
+        let mut own = layout.partitions.iter().filter(|it| it.replicas.len() > 1 && it.replicas.contains(&id));
+        let Partition { topic, index, .. } = own.find(|it| !it.is_redundant())?;
+        let mut healed = layout.clone();
+        healed.partitions.iter_mut().for_each(|it| it.in_sync.clone_from(&it.replicas));
+        let is_needed = self.even_out(&healed).is_worthwhile;
+        is_needed
+            .then(|| format!("the disks of broker {id} wait for under-replicated partitions, such as {topic}-{index}"))
+    }
+
     pub fn even_out(&self, layout: &Layout) -> Evened {
         let mut evened = Evened { placement: Placement::default(), bytes: Vec::new(), is_worthwhile: false };
         // A broker with a failed directory refuses every copy (`LogManager.getOrCreateLog`).
@@ -92,7 +105,8 @@ impl BrokerDisks {
                 if it.bytes > 0 {
                     let (kind, weight) = Kind::of(it.bytes);
                     let target = arriving.get(&partition).copied();
-                    let is_movable = target.is_none() && has_short_name(it);
+                    // Kafka does not sync a copy, so another replica must have the records.
+                    let is_movable = target.is_none() && has_short_name(it) && it.is_redundant();
                     let at = target.unwrap_or(home);
                     replicas[kind as usize].push(Replica { partition, weight, home: at, at, is_movable });
                 }
@@ -104,7 +118,7 @@ impl BrokerDisks {
         for replicas in replicas {
             let mut scales = Scales::new(&mut sides, replicas);
             let before = scales.loads.clone();
-            scales.hand_over_surplus(layout);
+            scales.hand_over_surplus(layout, self.broker);
             scales.level_pairs();
             let Scales { replicas, loads, shares, .. } = scales;
             let gains = |at: usize| loads[at].abs_diff(before[at]) > shares[at] / 100 * LEAST_GAIN;
@@ -187,12 +201,18 @@ impl<'a, 'b> Scales<'a, 'b> {
     /// Moves what a disk has above its share to the disks below theirs. The order is scrambled: a disk that got only the
     /// largest partitions would have the busiest ones, and so few that Kafka would give it all new ones too. It depends
     /// only on the names, so the next plan continues this one.
-    fn hand_over_surplus(&mut self, layout: &Layout) {
-        let heavy = self.shares.iter().min().map_or(0, |share| share / HEAVY);
+    ///
+    /// The replicas of a partition are not copied together, so each broker begins with other partitions.
+    fn hand_over_surplus(&mut self, layout: &Layout, broker: BrokerId) {
+        let heavy = self.shares.iter().min().map_or(0, |share| share / HEAVY).max(1);
+        let salt = Rng::new(u64::from(broker.0.unsigned_abs())).next_u64();
         self.replicas.sort_by_cached_key(|it| {
-            let Partition { topic, index, .. } = &layout.partitions[it.partition];
-            let name = u64::from(crc32c::crc32c(topic.as_bytes())) << 32 | u64::from(index.unsigned_abs());
-            (Reverse(it.weight.max(heavy)), Rng::new(name).next_u64())
+            let Partition { topic, index, replicas, .. } = &layout.partitions[it.partition];
+            let of_topic = u64::from(crc32c::crc32c(topic.as_bytes()));
+            let index = u64::from(index.unsigned_abs());
+            let rank = replicas.iter().filter(|id| **id < broker).count() as u64;
+            let turn = (of_topic + index + rank) % (replicas.len().max(1) as u64);
+            (Reverse(it.weight / heavy), turn, Rng::new(((of_topic << 32) | index) ^ salt).next_u64())
         });
         for index in 0..self.replicas.len() {
             let Replica { weight, at: from, is_movable, .. } = self.replicas[index];

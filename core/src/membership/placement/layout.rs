@@ -104,6 +104,13 @@ pub struct Partition {
     pub leader: Option<BrokerId>,
 }
 
+impl Partition {
+    /// Whether it has several replicas, and all are in sync.
+    pub fn is_redundant(&self) -> bool {
+        self.replicas.len() > 1 && self.replicas.iter().all(|id| self.in_sync.contains(id))
+    }
+}
+
 /// What the moves have to reach. It is stored in place of the moves, which follow from it and the layout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,4 +1,4 @@
-//! Copies that even out the disks of a broker: their end, a crash, and an abort.
+//! Copies that even out the disks of a broker: their end, their turns, a crash, and what stops them.
 
 use kafka_node_core::membership::placement::{BrokerDisks, Disk, Job};
 
@@ -8,22 +8,23 @@ const ONE: BrokerId = BrokerId(1);
 
 impl World {
     /// Broker 1 has 8 of the 24 partitions, all in `/a`. `/b` is new.
-    fn with_new_disk(finishes_copies: bool) -> World {
+    fn with_new_disk() -> World {
         let mut world = World::new(24, 200 * MIB).with_removed_directory();
         world.broker(1).directories[0].partitions = (0..24).step_by(3).collect();
         let disks = ["/a", "/b"].map(|it| Disk { paths: vec![it.to_owned()], capacity: 9000 * MIB, is_tight: false });
-        let disks = vec![BrokerDisks { broker: ONE, disks: disks.to_vec(), finishes_copies }];
+        let disks = vec![BrokerDisks { broker: ONE, disks: disks.to_vec() }];
         world.goal = Goal { job: Some(Job::Balance), disks, ..Goal::default() };
         world
     }
 
-    /// Completes the copies between directories, and returns their number.
+    /// Lets 2 s pass, completes the copies between directories, and returns their number.
     fn complete_copies(&mut self) -> usize {
         let copies = std::mem::take(&mut self.cluster.future_logs);
-        for ((of, _), (to, _)) in &copies {
+        self.cluster.now = Moment::from_origin(self.cluster.now.since_origin() + Duration::from_secs(2));
+        for ((of, id), (to, _)) in &copies {
             let at = self.position(of);
-            assert!(self.get(&broker(1), Key::DirectoryRate).is_some(), "a copy without a throttle");
-            for directory in &mut self.broker(1).directories {
+            assert!(self.get(&broker(id.0), Key::DirectoryRate).is_some(), "a copy without a throttle");
+            for directory in &mut self.broker(id.0).directories {
                 directory.partitions.retain(|it| *it != at);
                 directory.partitions.extend((directory.path == *to).then_some(at));
                 directory.partitions.sort_unstable();
@@ -49,10 +50,10 @@ impl World {
 #[test]
 fn half_of_the_replicas_move_once_despite_a_crash_after_any_effect() {
     for crash_after in (0..20).map(Some) {
-        let mut world = World { crash_after, ..World::with_new_disk(true) };
+        let mut world = World { crash_after, ..World::with_new_disk() };
         assert_eq!(world.even_out(|_| {}), 4, "{crash_after:?}");
-        assert_eq!(world.values, World::with_new_disk(true).values);
-        assert!(world.moving.is_clean() && world.moving.evening.warning().is_none());
+        assert_eq!(world.values, World::with_new_disk().values);
+        assert!(world.moving.is_clean());
     }
 }
 
@@ -60,10 +61,10 @@ fn half_of_the_replicas_move_once_despite_a_crash_after_any_effect() {
 fn the_copies_end_although_the_disk_never_becomes_even() {
     let undo = |world: &mut World| {
         if !world.moving.has_batch() {
-            world.broker(1).directories = World::with_new_disk(true).broker(1).directories.clone();
+            world.broker(1).directories = World::with_new_disk().broker(1).directories.clone();
         }
     };
-    let mut world = World::with_new_disk(true);
+    let mut world = World::with_new_disk();
     let copies = world.even_out(undo);
     assert!((8..12).contains(&copies), "{copies}");
     world.moving = world.moving.clone().inherited();
@@ -71,42 +72,94 @@ fn the_copies_end_although_the_disk_never_becomes_even() {
 }
 
 #[test]
-fn an_abort_lets_the_copies_end_where_a_cancelled_one_would_pause_the_cleaning() {
-    let mut fixed = World::with_new_disk(false);
-    fixed.start();
-    assert_eq!((fixed.settle(Mode::Abort), fixed.complete_copies()), (Round::Done, 0));
-    assert_eq!(fixed.moving.evening.warning(), None);
+fn the_replicas_of_a_partition_take_turns_also_if_the_worker_changes() {
+    for takeover in 0..60 {
+        // Three brokers each copy four of the same eight partitions.
+        let mut world = World::with_new_disk();
+        world.cluster.layout.partitions.truncate(8);
+        for it in &mut world.cluster.layout.partitions {
+            (it.replicas, it.in_sync, it.leader) = (ids(&[1, 2, 3]), ids(&[1, 2, 3]), Some(ONE));
+        }
+        world.broker(1).directories[0].partitions = (0..8).collect();
+        for id in [2, 3] {
+            let directories = world.broker(1).directories.clone();
+            world.broker(id).directories = directories;
+            let disks = world.goal.disks[0].disks.clone();
+            world.goal.disks.push(BrokerDisks { broker: BrokerId(id), disks });
+        }
 
-    let mut world = World::with_new_disk(true);
-    world.start();
-    // Also if the next change inherits them.
-    (world.goal, world.moving) = (Goal::default(), world.moving.clone().inherited());
-    assert_waits(world.settle(Mode::Abort), "broker 1 completes its copy of t-");
-    assert_eq!(world.complete_copies(), 2);
-    assert_eq!((world.settle(Mode::Abort), world.complete_copies()), (Round::Done, 0));
-    assert_eq!((&world.values, world.moving.evening.warning()), (&fixed.values, None));
-}
-
-#[test]
-fn only_an_operator_cancels_a_stuck_copy_and_then_learns_of_the_restart() {
-    let mut stalled = World::with_new_disk(true);
-    stalled.start();
-    let mut behind = stalled.clone();
-    stalled.cluster.stalled.insert(ONE);
-    behind.cluster.behind.insert(ONE);
-    assert_waits(stalled.stuck(Mode::Run), "broker 1 has stopped copying");
-    assert_eq!(stalled.cluster.future_logs.len(), 2);
-    for (mut world, mode) in [(stalled.clone(), Mode::Pause), (stalled, Mode::Abort), (behind, Mode::Abort)] {
-        world.crash_after = Some(1);
-        assert_eq!((world.settle(mode), world.complete_copies()), (Round::Done, 0));
-        let stored: Moving = serde_json::from_str(&world.stored).expect("a document");
-        assert!(stored.evening.warning().is_some_and(|it| it.contains("on broker 1") && it.contains("roll restart")));
+        let mut ended = BTreeMap::<PartitionId, Moment>::new();
+        let mut copies = 0;
+        let mut has_waited = false;
+        for number in 0.. {
+            assert!(number < 300, "the copies do not end: {:?}", world.moving);
+            if number == takeover {
+                world.moving = serde_json::from_str(&world.stored).expect("a document");
+            }
+            let round = world.round(Mode::Run);
+            if round == Round::Done {
+                break;
+            }
+            has_waited |= matches!(&round, Round::Waits(why) if why.contains("until Linux has written"));
+            let now = world.cluster.now;
+            for (of, _) in world.cluster.future_logs.keys() {
+                let last = ended.insert(of.clone(), now);
+                assert!(last.is_none_or(|at| now.since(at) >= Duration::from_secs(35)), "{of:?}, {takeover}");
+            }
+            copies += world.complete_copies();
+        }
+        assert_eq!((copies, has_waited), (12, true), "{takeover}");
     }
 }
 
 #[test]
+fn a_copy_that_does_not_catch_up_is_named_and_a_pause_or_an_abort_cancels_it() {
+    for mode in [Mode::Pause, Mode::Abort] {
+        let mut world = World::with_new_disk();
+        world.start();
+        let healthy = world.clone();
+        world.cluster.behind.insert(ONE);
+        assert_waits(world.stuck(Mode::Run), "broker 1: it does not catch up; raise the throttle");
+        for mut world in [world, healthy] {
+            assert_eq!((world.settle(mode), world.complete_copies()), (Round::Done, 0));
+            assert_eq!(world.values, World::with_new_disk().values);
+        }
+    }
+}
+
+#[test]
+fn the_job_stops_before_a_copy_fills_a_disk() {
+    // The two copies that run lack 400 MB.
+    for (directory, enough, too_little, cause) in
+        [(0, 200, 199, "/a of broker 1 is about to fill up"), (1, 900, 899, "no longer fits into /b of broker 1")]
+    {
+        let mut world = World::with_new_disk();
+        world.start();
+        world.broker(1).directories[directory].space = Some(Space { total: 10_000 * MIB, free: enough * MIB });
+        assert_eq!(world.round(Mode::Run), Round::Continues);
+        world.broker(1).directories[directory].space = Some(Space { total: 10_000 * MIB, free: too_little * MIB });
+        let round = world.round(Mode::Run);
+        assert!(matches!(&round, Round::Outdated(why) if why.contains(cause)), "{round:?}");
+        // The duty of a job that has stopped.
+        assert_eq!((world.settle(Mode::Pause), world.complete_copies()), (Round::Done, 0));
+    }
+}
+
+#[test]
+fn a_directory_that_fails_between_two_batches_stops_the_job() {
+    let mut world = World::with_new_disk();
+    world.start();
+    world.complete_copies();
+    world.round(Mode::Run);
+    assert!(!world.moving.has_batch());
+    world.broker(1).offline.push("/z".to_owned());
+    let round = world.round(Mode::Run);
+    assert!(matches!(&round, Round::Outdated(why) if why.contains("/z of broker 1 is offline")), "{round:?}");
+}
+
+#[test]
 fn a_copy_is_behind_if_its_partition_grows_faster() {
-    let (mut world, mut stalls) = (World::with_new_disk(true), Stalls::default());
+    let (mut world, mut stalls) = (World::with_new_disk(), Stalls::default());
     world.cluster.future_logs.insert((("t".to_owned(), 0), ONE), ("/b".to_owned(), 0));
     let mut is_behind = |second, bytes: u64, copied: u64| {
         world.cluster.layout.partitions[0].bytes = bytes;

@@ -9,6 +9,7 @@ use super::cluster::GB;
 use super::properties::{between, seeds};
 
 const ONE: BrokerId = BrokerId(1);
+const TWO: BrokerId = BrokerId(2);
 
 /// A broker that copies as Kafka would.
 #[derive(Clone, Default)]
@@ -38,7 +39,8 @@ impl Machine {
                 topic: "t".into(),
                 index,
                 bytes,
-                replicas: vec![ONE],
+                replicas: vec![ONE, TWO],
+                in_sync: vec![ONE, TWO],
                 ..Partition::default()
             });
             self.places.push(directory);
@@ -89,7 +91,7 @@ impl Machine {
             Disk { paths: own.map(|at| format!("/d{at}")).collect(), capacity: self.capacity(disk), is_tight: false }
         };
         let disks = (0..self.disks.len()).map(disk).collect();
-        let disks = vec![BrokerDisks { broker: ONE, disks, finishes_copies: false }];
+        let disks = vec![BrokerDisks { broker: ONE, disks }];
         Goal { job: Some(Job::Balance), disks, ..Goal::default() }
     }
 
@@ -192,6 +194,37 @@ fn tiny_partitions_go_by_number_and_what_kafka_cannot_copy_stays() {
         machine.partitions.iter_mut().for_each(|it| it.topic = "t".repeat(length));
         assert_eq!(machine.plan().len(), copies);
     }
+}
+
+#[test]
+fn a_partition_without_all_its_other_replicas_stays() {
+    let mut machine = Machine::new(&[100, 100]).with(40, GB, 0);
+    machine.partitions[..10].iter_mut().for_each(|it| it.replicas.truncate(1));
+    machine.partitions[..20].iter_mut().for_each(|it| it.in_sync.truncate(1));
+    let copies = machine.plan();
+    assert!(copies.len() == 20 && copies.iter().all(|it| it.0 >= 20), "{copies:?}");
+
+    machine.partitions.iter_mut().for_each(|it| it.in_sync.truncate(1));
+    let placement = plan(&machine.layout(), &machine.goal());
+    assert_eq!(placement.moves, []);
+    assert_eq!(placement.unplaced, ["the disks of broker 1 wait for under-replicated partitions, such as t-10"]);
+}
+
+#[test]
+fn two_brokers_with_the_same_partitions_copy_different_ones() {
+    let machine = Machine::new(&[100, 100]).with(40, GB, 0);
+    let mut layout = machine.layout();
+    let twin = layout.brokers[&ONE].clone();
+    layout.brokers.insert(TWO, twin);
+    let mut goal = machine.goal();
+    let disks = goal.disks[0].disks.clone();
+    goal.disks.push(BrokerDisks { broker: TWO, disks });
+    let mut copies = [0; 40];
+    for it in plan(&layout, &goal).moves {
+        let (Move::Directory { partition, .. } | Move::Replicas { partition, .. }) = it;
+        copies[partition] += 1;
+    }
+    assert_eq!(copies, [1; 40]);
 }
 
 #[test]

@@ -30,13 +30,12 @@ impl Decider<'_> {
         let observed = self.observed;
         match (mode, transfer) {
             (Mode::Run, _) => false,
-            // A pause lets a move end, unless it is stuck.
+            // Such a copy may never catch up, and it pauses the retention of its partition.
+            (Mode::Pause, Transfer::Directory { .. }) if !self.goal.disks.is_empty() => true,
+            // A pause lets any other move end, unless it is stuck.
             (Mode::Pause, Transfer::Directory { broker, .. }) => observed.stalled.contains(broker),
             (Mode::Pause, Transfer::Replicas { .. }) => self.is_stuck(transfer) && !self.needs_new_replica(transfer),
-            (Mode::Abort, Transfer::Directory { broker, .. }) => {
-                let never_ends = observed.stalled.contains(broker) || observed.behind.contains(broker);
-                never_ends || !self.next.evening.finishes(*broker)
-            }
+            (Mode::Abort, Transfer::Directory { .. }) => true,
             // Only an operator's abort takes a replica away that the partition needs.
             (Mode::Abort, Transfer::Replicas { .. }) => {
                 !self.next.memory.is_inherited || !self.needs_new_replica(transfer)
@@ -63,7 +62,7 @@ impl Decider<'_> {
 
     /// Kafka 2.6 gives up a copy between directories that is still empty when its partition gets a new leader
     /// epoch (KAFKA-9087). Such a copy is cancelled, and a later round starts it again. That pauses the partition's
-    /// retention until the restart with which the change ends (`apply::paused_cleaning`). A job has no such restart.
+    /// retention until the restart with which the change ends (`apply::paused_cleaning`).
     pub(super) fn discard_stalled(&mut self, awaited: &[&Transfer]) {
         let observed = self.observed;
         // A cordoned directory accepts no request.
@@ -75,7 +74,7 @@ impl Decider<'_> {
                 continue;
             }
             match observed.future_logs.get(&(of.clone(), broker)) {
-                Some((future, 0)) if may_discard && !self.next.evening.finishes(broker) => {
+                Some((future, 0)) if may_discard => {
                     self.actions.push(Effect::MoveLog { of, broker, to: if *future == to { from } else { to } });
                     has_discarded = true;
                 }
@@ -121,7 +120,6 @@ impl Decider<'_> {
                 (Transfer::Replicas { of, .. }, _) => targets.push((of, None)),
                 (Transfer::Directory { broker, .. }, _) if has_cordon(&broker) => _ = self.reopened.insert(broker),
                 (Transfer::Directory { of, broker, from, .. }, _) => {
-                    self.next.evening.note_cancellation(broker);
                     self.actions.push(Effect::MoveLog { of, broker, to: from });
                 }
             }

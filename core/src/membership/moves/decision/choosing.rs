@@ -49,7 +49,10 @@ impl Decider<'_> {
         } else if self.next.later.0 > 0 {
             self.waits = Some(match planned.iter().find_map(|it| it.cannot_start(observed, goal)) {
                 Some(hindrance) => Wait::Move(hindrance),
-                None => Wait::Other("no remaining move is valid".to_owned()),
+                None => {
+                    let reason = self.next.memory.fresh.reason_to_wait(&planned);
+                    Wait::Other(reason.unwrap_or_else(|| "no remaining move is valid".to_owned()))
+                }
             });
         }
     }
@@ -92,7 +95,10 @@ impl Decider<'_> {
 
     /// Returns whether any move was chosen.
     fn choose(&mut self, planned: &[Transfer]) -> bool {
-        let possible = Vec::from_iter(planned.iter().filter(|it| self.is_possible(it)).cloned());
+        let mut possible = Vec::from_iter(planned.iter().filter(|it| self.is_possible(it)).cloned());
+        if !self.goal.disks.is_empty() {
+            self.next.memory.fresh.take_turns(&mut possible, &self.next.batch);
+        }
         let load = Load::of(&self.copying, self.observed);
         self.next.memory.chosen =
             choose(&possible, &self.next.batch, load, &self.next.memory.congestion, self.throttle);

@@ -106,15 +106,6 @@ impl Decider<'_> {
         if !is_glance {
             self.discard_stalled(awaited);
         }
-        if self.mode == Mode::Abort
-            && let Some(Transfer::Directory { of: (topic, index), broker, .. }) = awaited.first()
-            && running.contains(&awaited[0])
-        {
-            self.waits.get_or_insert(Wait::Other(format!(
-                "broker {broker} completes its copy of {topic}-{index}, because Kafka before 4.2 stops the retention of a \
-                 partition whose copy is cancelled"
-            )));
-        }
         // While replicas are copied for the goal, the progress says enough.
         let shows_progress = self.mode == Mode::Run && !self.copying.is_empty();
         if self.waits.is_none()
@@ -171,9 +162,7 @@ impl Decider<'_> {
         for (transfer, phase) in gone {
             let have_work = transfer.receivers().iter().map(|it| load.bytes_to(*it)).min() > Some(reserve);
             memory.freed = memory.freed.max(if have_work { Freed::Place } else { Freed::Broker });
-            if matches!((transfer, phase), (Transfer::Directory { .. }, Phase::Complete)) {
-                evening.count_copy();
-            }
+            evening.release(transfer, *phase, &mut memory.fresh, observed.now);
             let was_cancelled = memory.congestion.cancelled.remove(transfer.id());
             match (transfer, phase) {
                 (_, Phase::Pending | Phase::Obsolete) if was_cancelled => {

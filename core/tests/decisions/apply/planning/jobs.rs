@@ -169,11 +169,13 @@ fn a_balance_evens_out_the_disks_after_the_brokers() {
     assert_eq!(three_nodes().with_second_disks().shown(), [only_disks]);
 
     // The replicas that leave n1 are not copied there first.
-    let both = three_nodes().lopsided().with_second_disks().shown();
+    let crowded = three_nodes().partitions(|it| {
+        let replicas = vec![BrokerId(1), BrokerId(2 + it.index % 2)];
+        (it.replicas, it.in_sync, it.leader) = (replicas.clone(), replicas, Some(BrokerId(1)));
+    });
+    let both = crowded.with_second_disks().shown();
     assert!(both[0].starts_with("even out the brokers\n") && both.len() == 2, "{both:?}");
-    assert!(
-        both[1].contains("n1: /a 400 MB -> 200 MB") && both[1].contains("replicas: 2, to copy: 200 MB\nthis is an")
-    );
+    assert!(both[1].contains("n1: /a 800 MB -> 400 MB") && both[1].contains("\nthis is an estimate"), "{both:?}");
 
     three_nodes().with_second_disks().with(|known| known.running = with_batch().batch).is_refused("being reassigned");
     assert_eq!(three_nodes().with_second_disks().raise(2, &[]).shown(), NOTHING);
@@ -183,9 +185,19 @@ fn a_balance_evens_out_the_disks_after_the_brokers() {
 fn disks_that_are_not_evened_out_are_named() {
     let case = || three_nodes().with_second_disks();
     let on = |release: &'static str| case().all(|it| it.kafka = release.to_owned());
-    let old = on("3.7.2").shown();
-    assert!(matches!(&old[..], [it] if it.starts_with("the disks of n1, n2, n3 are not evened out: before Kafka 3.8")));
-    assert_eq!(["3.8.0", "4.1.1", "4.2.0"].map(|it| on(it).goal().disks[0].finishes_copies), [true, true, false]);
+    for old in ["3.7.2", "3.9.1", "4.1.1"].map(|release| on(release).shown()) {
+        assert!(
+            matches!(&old[..], [it] if it.starts_with("the disks of n1, n2, n3 are not evened out: before Kafka 4.2"))
+        );
+    }
+    assert_eq!(on("4.2.0").goal().disks.len(), 3);
+
+    let single = three_nodes().partitions(|it| {
+        it.replicas.truncate(1);
+        it.in_sync.truncate(1);
+    });
+    let single = single.with_second_disks().shown();
+    assert!(matches!(&single[..], [it] if it.starts_with("partitions with one replica stay on their")), "{single:?}");
 
     let one_file_system = DiskReport { paths: vec!["/a".to_owned(), "/b".to_owned()], free: 3200 * MIB };
     assert_eq!(on("2.6.0").all(|it| it.disks = vec![one_file_system.clone()]).shown(), NOTHING);

@@ -9,7 +9,7 @@ mod variants {
     use crate::budget;
     use crate::cluster::STOP;
     use crate::cluster::claims::say;
-    use crate::cluster::long::past::tour::{Access, KAFKA_2_6, KAFKA_3_9, KAFKA_4_4, Release, Tour, is_healthy};
+    use crate::cluster::long::past::tour::{Access, KAFKA_3_9, KAFKA_4_4, Release, Tour, is_healthy};
     use crate::cluster::long::past::{drop_in, pastes};
     use crate::cluster::long::sick_broker::run;
     use crate::pause::pause_between_commands;
@@ -119,7 +119,7 @@ mod variants {
 
     #[test]
     fn kafka_4_4_fills_a_new_disk_despite_a_kill_of_all_nodes() {
-        budget::take(3, 150);
+        budget::take(3, 220);
         let disks = NewDisks::mount();
         let (mut tour, said) = Tour::with_new_disks("127.0.229", KAFKA_4_4, &disks);
         assert!(said.contains("run afterwards: kafka-node apply balance"), "{said}");
@@ -130,27 +130,28 @@ mod variants {
     }
 
     #[test]
-    fn kafka_3_9_keeps_its_retention_after_a_kill_and_an_abort() {
+    fn kafka_4_4_keeps_its_retention_after_a_pause_and_an_abort() {
         budget::take(3, 200);
         let disks = NewDisks::mount();
-        let (mut tour, _) = Tour::with_new_disks("127.0.228", KAFKA_3_9, &disks);
-        tour.kill_during_copies(&disks);
+        let (tour, _) = Tour::with_new_disks("127.0.228", KAFKA_4_4, &disks);
+        tour.run("apply balance --yes --detach --throttle 200k", "the job has started");
+        tour.until("copying", || disks.are_copying());
+        tour.run("apply pause", "");
+        tour.until("cancelled", || !disks.are_copying());
         tour.run("apply abort", "");
-        println!("{}", tour.bed.until_printed(1, "apply status", "completes its copy of"));
         let status = || say(&tour.bed, 1, &["apply", "status"]).1;
         tour.until("aborted", || !status().contains("have not been removed yet"));
-        assert!(!status().contains("warning") && !disks.are_copying(), "{}", status());
         is_healthy(&tour.bed);
         tour.run("apply balance --yes --retry --throttle 50m", "");
         tour.check_even_disks(&disks);
     }
 
     #[test]
-    fn kafka_2_6_copies_nothing_between_disks_and_says_so() {
+    fn kafka_3_9_copies_nothing_between_disks_and_says_so() {
         budget::take(3, 100);
         let disks = NewDisks::mount();
-        let (tour, said) = Tour::with_new_disks("127.0.227", KAFKA_2_6, &disks);
-        assert!(said.contains("from Kafka 3.8 on"), "{said}");
+        let (tour, said) = Tour::with_new_disks("127.0.227", KAFKA_3_9, &disks);
+        assert!(said.contains("from Kafka 4.2 on"), "{said}");
         println!("{}", tour.run("apply balance --yes", "the disks of kafkanode1, kafkanode2 are not evened out"));
         assert_eq!([1, 2].map(|n| disks.count(n, "bulk-", "")), [0, 0]);
         tour.end(&[]);
