@@ -32,10 +32,12 @@ use crate::workflow::worker::{self, Outcome};
 
 use super::contradiction;
 use super::document::{ApplyDoc, Change, EDITED};
+use super::first_broker::BrokerSeen;
 use super::irreversible;
 use super::securing::node as securing;
 use super::servers;
 use super::tasks::{self, Action};
+use super::temporary;
 use super::worker::{ApplyWorker, Site};
 
 /// Less than the command waits for the answer.
@@ -101,6 +103,10 @@ impl Site for RealSite<'_> {
 
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String> {
         self.mover.perform(self.config, self.store, effect).await
+    }
+
+    async fn broker(&mut self) -> Result<BrokerSeen, String> {
+        temporary::broker_seen(self.config)
     }
 
     async fn order(&mut self, nodes: &[NodeName], first: Option<&str>) -> Vec<NodeName> {
@@ -170,6 +176,16 @@ impl Site for RealSite<'_> {
                 Summary::of(&examine(&plan, Occasion::Reload, &examiner)).into_result()?;
                 outcome.reloads = true;
                 return Ok(Round::Continues);
+            }
+            Action::Adjust => {
+                let (round, line) = temporary::adjust(config).await?;
+                outcome.lines.extend(line);
+                return Ok(round);
+            }
+            // If one stays, kafka-node deletes it when another broker starts with this id.
+            Action::RemoveTemporary => {
+                let _ = temporary::remove_all(config).await;
+                None
             }
             Action::RestartServers(nodes) => return servers::restart_together(self, change, nodes).await,
             Action::StopMember(role) => {

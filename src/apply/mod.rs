@@ -8,5 +8,6 @@ pub mod execute;
 pub mod inquiry;
 pub mod securing;
 mod servers;
+pub mod temporary;
 
 pub use kafka_node_core::apply::*;

@@ -106,6 +106,7 @@ async fn answer(config: &Config, request: Request) -> Reply {
             let mode = if is_watchdog_off { ActionMode::Reports } else { ActionMode::Acts };
             min_insync::restore(config, mode).await.map(Reply::Restored)
         }
+        Request::RemoveTemporarySettings => Ok(Reply::Removal(apply::temporary::remove_leftovers(config).await)),
         Request::Space { replicas } => Ok(Reply::Space(brake::look(config, &store, replicas).await)),
         Request::ChangeBrake(change) => brake::change(config, change).await.map(|()| Reply::BrakeChanged),
         Request::ReadCluster => {

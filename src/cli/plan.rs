@@ -20,6 +20,7 @@ use crate::machine::host::{self, HostRoot};
 use crate::model::Role;
 use crate::plan::diff::Difference;
 use crate::plan::dynamic::UpdateMode;
+use crate::plan::temporary::is_listed;
 use crate::plan::{self, Plan};
 use crate::report::ask;
 
@@ -74,7 +75,7 @@ fn archives(plan: &Plan) -> String {
 
 fn diff(config: Config, json: bool) -> Exit {
     let mut stopped: Vec<Role> = config.this_node().jvms().collect();
-    let Comparison { differences: found, tuning, running: running_roles, .. } = match comparison(config) {
+    let Comparison { differences: found, tuning, temporary, running: running_roles, .. } = match comparison(config) {
         Ok(found) => found,
         Err(error) => {
             return fail(
@@ -87,7 +88,11 @@ fn diff(config: Config, json: bool) -> Exit {
     if json {
         let differences: Value = found.iter().map(difference_json).collect();
         let later: Value = tuning.iter().map(difference_json).collect();
-        print(&format!("{:#}", json!({"differences": differences, "new_defaults": later, "not_running": stopped})));
+        let mut whole = json!({"differences": differences, "new_defaults": later, "not_running": stopped});
+        if !temporary.is_empty() {
+            whole["temporary"] = json!(temporary);
+        }
+        print(&format!("{whole:#}"));
         return if found.is_empty() { Exit::Yes } else { Exit::No };
     }
     for role in stopped {
@@ -99,6 +104,10 @@ fn diff(config: Config, json: bool) -> Exit {
         print("no differences that need a restart");
     } else if !running_roles.is_empty() {
         print("no differences: a restart would change nothing");
+    }
+    if !temporary.is_empty() {
+        let lines = String::from_iter(temporary.iter().map(|(key, value)| format!("\n    {key}: {value}")));
+        print(&format!("apply has stored these temporary settings in Kafka, until the broker's next start{lines}"));
     }
     if !tuning.is_empty() {
         let lines = String::from_iter(tuning.iter().map(|it| format!("\n    {it}")));
@@ -127,6 +136,7 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
     let dynamic_count = found.iter().filter(|it| it.mode != UpdateMode::Restart).count();
     let count = if found.len() == 1 { "1 change".to_owned() } else { format!("{} changes", found.len()) };
     let dynamic = match dynamic_count {
+        _ if found.iter().all(may_be_temporary) => " (apply may need no restart)".to_owned(),
         0 => String::new(),
         _ if dynamic_count == found.len() => " (kafka-configs can apply the same without a restart)".to_owned(),
         some => format!(" (kafka-configs can apply {some} of them without a restart)"),
@@ -165,9 +175,18 @@ fn supervisor_environment(config: &Config) -> Vec<(String, String)> {
     variables.filter_map(|it| it.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
+fn may_be_temporary(difference: &Difference) -> bool {
+    difference.role == Role::Kafka && is_listed(&difference.what)
+}
+
 /// Groups the differences by what is needed to apply them.
 fn describe(found: &[Difference]) -> String {
+    let (listed, found): (Vec<&Difference>, Vec<&Difference>) = found.iter().partition(|it| may_be_temporary(it));
     let mut text = String::new();
+    if !listed.is_empty() {
+        text += "kafka-node apply changes these without a restart where it can; to see whether: kafka-node apply --dry-run\n";
+        text.extend(listed.iter().map(|it| format!("  {} {it}\n", it.role)));
+    }
     let groups = [
         (
             UpdateMode::Restart,

@@ -30,6 +30,7 @@ mod shutdown_hook;
 pub(crate) mod started;
 mod stop_markers;
 mod sweep;
+pub(crate) mod temporary;
 
 pub use pipes::{
     ByteHandler, DRAIN_LIMIT, Drained, Stream, drain, keep_over_exec, remove_stale_pipes, save_unfinished_output,

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use crate::config::pairs;
 use crate::machine::node_release::{open_jar, release_of};
 use crate::machine::processes::{HIDDEN_PROCESSES, command_line, hides_jvm, may_be_truncated, running};
+use crate::model::settings::Settings;
 use crate::model::{KafkaFault, Role};
 use crate::plan::diff::{Difference, Started, differences};
 use crate::plan::dynamic::UpdateMode;
@@ -20,7 +21,7 @@ use crate::plan::{Plan, ServiceSpec, inter_broker, tuning};
 use crate::security::principal::Loaded;
 
 use super::inputs::Inputs;
-use super::{RunFile, alive, find_process};
+use super::{RunFile, alive, find_process, temporary};
 
 #[derive(Debug, Default)]
 pub struct Comparison {
@@ -32,6 +33,8 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// New defaults that count from the next restart, and are no reason for one.
     pub tuning: Vec<Difference>,
+    /// The temporary settings of the broker. They count as if it had started with them.
+    pub temporary: Settings,
     /// The services of the plan that run.
     pub running: Vec<Role>,
     /// The files besides the configuration on which the result depends.
@@ -49,8 +52,13 @@ impl Comparison {
 pub fn compare(plan: &Plan) -> Result<Comparison, String> {
     let (state_dir, mut found) = (&plan.config.paths.state_dir, Comparison::default());
     let runs = RunFile::read(state_dir).unwrap_or_default().runs;
+    found.temporary = temporary::read(state_dir).unwrap_or_default();
+    found.paths.push(temporary::file(state_dir));
     for spec in &plan.services {
-        let Some(started) = started(spec)? else { continue };
+        let Some(mut started) = started(spec)? else { continue };
+        if spec.role() == Role::Kafka {
+            started.add_properties(spec, &found.temporary);
+        }
         let (role, now) = (spec.role(), Inputs::read(plan, spec));
         found.differences.extend(differences(spec, &started));
         let run = runs.iter().rfind(|record| record.role == role && alive(state_dir, record));

@@ -17,11 +17,13 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_node_core::node::Removal;
 use kafka_node_core::space::look::Look;
 use kafka_node_core::space::watch::Change;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::document::ApplyDoc;
+use crate::apply::temporary::REMOVAL_LIMIT;
 use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
@@ -66,6 +68,8 @@ pub enum Request {
     Resign,
     /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered.
     RestoreMinInsync { is_watchdog_off: bool },
+    /// Delete the temporary settings of the broker's earlier runs.
+    RemoveTemporarySettings,
     /// Read the cluster for the watch over the disks.
     Space { replicas: bool },
     /// Change the brake for producers.
@@ -110,6 +114,7 @@ pub enum Reply {
     Resigned(Option<i32>),
     /// The lines for the journal.
     Restored(Vec<String>),
+    Removal(Removal),
     Space(Look),
     BrakeChanged,
     /// The output of `status --cluster --json`.
@@ -148,6 +153,7 @@ impl Request {
             Request::Resign => Duration::from_secs(20),
             Request::Space { .. } | Request::ChangeBrake(_) => brake::LIMIT,
             Request::RestoreMinInsync { .. } => min_insync::LIMIT,
+            Request::RemoveTemporarySettings => REMOVAL_LIMIT,
             Request::Broker(_) => CLUSTER_LIMIT,
             Request::Recovery(_) => survey::LIMIT,
             Request::Release | Request::Change => Duration::from_secs(12),
@@ -263,6 +269,13 @@ impl Child {
         match self.ask(Request::RestoreMinInsync { is_watchdog_off: mode == ActionMode::Reports }) {
             Reply::Restored(lines) => Ok(lines),
             other => Err(other.failure()),
+        }
+    }
+
+    pub(super) fn remove_temporary_settings(&self) -> Removal {
+        match self.ask(Request::RemoveTemporarySettings) {
+            Reply::Removal(removal) => removal,
+            other => Removal::Unread(other.failure()),
         }
     }
 

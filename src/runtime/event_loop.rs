@@ -324,6 +324,9 @@ impl EventLoop {
     fn handle_event(&mut self, event: Event) {
         if let Event::SharedState { outcome: SharedOutcome::Seen(shared), .. } = &event {
             self.probes.watch_questions();
+            if self.applied.is_applied != shared.is_applied {
+                self.facts.expire();
+            }
             self.applied.follow(shared.is_applied);
         }
         let is_slow_probe = matches!(event, Event::Disks { .. })

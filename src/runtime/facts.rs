@@ -87,6 +87,11 @@ impl Facts {
         });
     }
 
+    /// Lets the next refresh compare again. `apply` can end a difference without a new JVM.
+    pub(super) fn expire(&mut self) {
+        self.compared = None;
+    }
+
     pub(super) fn note(&mut self, measured: Measured) {
         let facts = &mut self.measured;
         match measured {

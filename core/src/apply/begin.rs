@@ -151,7 +151,11 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             // The planner would take the moves of the job for those of an aborted change.
             let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
             let new = BTreeSet::from_iter(reports.iter().flat_map(|it| it.new_nodes.clone()));
-            let mut planned = match self.planner.plan(request, reports, known).await {
+            // Automation may be the first to run after an operator has corrected the files.
+            let inherits =
+                job.is_none() && doc.change.as_ref().is_some_and(|last| last.flow.has_pause_left(roll.as_ref()));
+            let with_pause = Request { pause_after_first: inherits || request.pause_after_first, ..request.clone() };
+            let mut planned = match self.planner.plan(&with_pause, reports, known).await {
                 Ok(planned) => planned,
                 // The cluster may have been in the middle of the change of another command.
                 Err(_) if !read().await?.0.has_same_change(&before) => continue,
@@ -192,13 +196,10 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 if !retries && waiting.and_then(RollDoc::first_node_shown).is_some_and(|it| planned.passes_over(it)) {
                     return Err(refused(job, vec![ApplyDoc::in_progress()]));
                 }
-                // Automation may be the first to run after an operator has corrected the files.
-                let inherits =
-                    job.is_none() && doc.change.as_ref().is_some_and(|last| last.flow.has_pause_left(roll.as_ref()));
                 if inherits && !request.pause_after_first {
                     planned.notes.push("this change keeps --pause-after-first from the change that it replaces".into());
                 }
-                if inherits || request.pause_after_first {
+                if with_pause.pause_after_first {
                     planned.add_pause();
                 }
             }

@@ -47,6 +47,8 @@ pub fn of(action: &Action, own: &Config) -> Option<String> {
         | Action::ChooseLogins(..)
         | Action::ProveLogins
         | Action::Reload
+        | Action::Adjust
+        | Action::RemoveTemporary
         | Action::RestartServers(_) => return None,
     };
     Some(format!("this node's configuration does not say that {what}; run kafka-node apply abort"))

@@ -23,6 +23,7 @@ use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, Wor
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
+use super::first_broker::Watched;
 use super::securing::stages::way_back;
 use super::stage::{Stage, named};
 
@@ -35,7 +36,7 @@ const RANK_SECONDS: u64 = 10;
 const MOST_RESTARTS: u32 = 3;
 pub const CONTINUED: &str = "another node or command has continued the change meanwhile";
 /// The beginning of the reason why a change has stopped that a new plan can complete.
-pub(super) const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
+pub const OUTDATED: &str = "the plan is outdated, so run kafka-node apply again";
 pub const EDITED: &str =
     "the plan is outdated, so run kafka-node apply again: this node's files have been edited since";
 /// The beginning of the reason of each rolling restart that is a stage.
@@ -44,7 +45,7 @@ pub(super) const ROLL_REASON: &str = "apply, step";
 const JOB_FORMAT: u64 = 2;
 /// That of an unfinished change with a planned pause.
 const PAUSE_FORMAT: u64 = 3;
-/// That of an unfinished job that evens out disks.
+/// That of an unfinished job that evens out disks, or change with settings that need no restart.
 const LATEST_FORMAT: u64 = 4;
 /// The end of the id of a change that undoes an aborted one.
 const BACK: &str = "-back";
@@ -113,6 +114,8 @@ pub struct Parts {
     pub ready: Vec<String>,
     /// How often such a restart had to be repeated.
     pub repeated: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watched: Option<Watched>,
 }
 
 /// What a node does next.
@@ -142,8 +145,10 @@ impl Procedure for ApplyDoc {
 
     fn render(&self) -> String {
         let secures = |change: &Change| change.flow.stages.iter().any(Stage::is_of_securing);
+        let adjusts = |change: &Change| change.flow.stages.iter().any(|it| matches!(it, Stage::Adjust { .. }));
         match &self.change {
             Some(it) if it.evens_out_disks() && it.is_active(None) => json::render_as(LATEST_FORMAT, self),
+            Some(it) if adjusts(it) && !it.flow.is_over(None) => json::render_as(LATEST_FORMAT, self),
             Some(it) if it.flow.pause_after_first.is_some() && !it.flow.is_over(None) => {
                 json::render_as(PAUSE_FORMAT, self)
             }

@@ -6,6 +6,7 @@ pub mod begin;
 pub mod cluster_facts;
 pub mod contradiction;
 pub mod document;
+pub mod first_broker;
 pub mod forgotten;
 pub mod irreversible;
 pub mod overrides;

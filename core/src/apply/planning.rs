@@ -125,7 +125,9 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
         return Err(objections);
     }
 
-    let mut planner = Planner { config, known, planned: Planned::default(), objections, emptied: Vec::new() };
+    let planned = Planned::default();
+    let pauses = request.pause_after_first;
+    let mut planner = Planner { config, known, planned, objections, emptied: Vec::new(), pauses };
     planner.pass_on_notes();
     planner.planned.irreversible =
         irreversible::sentences(config, &known.reports, &known.seen, known.layout.as_ref().ok());
@@ -171,6 +173,8 @@ struct Planner<'a> {
     objections: Vec<Objection>,
     /// The brokers that the operator has emptied.
     emptied: Vec<BrokerId>,
+    /// The change will wait for a person after its first restart.
+    pauses: bool,
 }
 
 /// Why a controller loses its vote. That decides when. It loses it only if the files ask for that: a controller that is

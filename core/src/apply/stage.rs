@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde_json::{Value, json};
 
 use crate::config::node_logins::LoginStep;
 use crate::config::security::SecurityPhase;
@@ -10,7 +11,7 @@ use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Role};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case", tag = "is")]
+#[serde(remote = "Self", rename_all = "kebab-case", tag = "is")]
 pub enum Stage {
     /// One request makes a static quorum of controllers dynamic. There is no way back.
     DynamicQuorum,
@@ -38,6 +39,11 @@ pub enum Stage {
         /// The removed log directories of these brokers. They are drained again just before.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         drains: Vec<(BrokerId, String)>,
+    },
+    /// The brokers of these nodes get the settings of their own files without a restart (`plan::temporary`).
+    Adjust {
+        nodes: Vec<String>,
+        adjusts: Adjusts,
     },
     /// The ZooKeeper servers of these nodes restart at the same time.
     RestartServers {
@@ -78,6 +84,35 @@ pub enum Stage {
     },
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Adjusts {
+    /// One broker, which is then watched (`first_broker`).
+    First,
+    Others,
+}
+
+/// [`Stage::Adjust`] is stored as a kind of reload. The last change stays in the document, and a release that cannot
+/// read it could never begin another one. While the change runs, its format keeps such a release from it.
+impl Serialize for Stage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Stage::Adjust { nodes, adjusts } = self {
+            return json!({"is": "reload", "nodes": nodes, "adjusts": adjusts}).serialize(serializer);
+        }
+        Stage::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Stage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Stage, D::Error> {
+        let mut fields = Value::deserialize(deserializer)?;
+        if fields.get("adjusts").is_some() {
+            fields["is"] = json!("adjust");
+        }
+        Stage::deserialize(fields).map_err(de::Error::custom)
+    }
+}
+
 impl Stage {
     pub fn moves_replicas(&self) -> bool {
         matches!(self, Stage::Move { .. } | Stage::Remove { .. })
@@ -95,6 +130,7 @@ impl Stage {
     pub fn own_parts(&self) -> &[String] {
         match self {
             Stage::Reload { nodes, .. }
+            | Stage::Adjust { nodes, .. }
             | Stage::RestartServers { nodes }
             | Stage::Secure { nodes, .. }
             | Stage::Logins { nodes, .. }
@@ -128,6 +164,10 @@ impl fmt::Display for Stage {
                 let roles: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
                 let nodes: Vec<String> = jvms.iter().map(|(node, _)| node.clone()).collect();
                 write!(f, "restart {} on {}", roles.join(" and "), named(&nodes))
+            }
+            Stage::Adjust { nodes, adjusts } => {
+                let then = if *adjusts == Adjusts::First { ", and watch it" } else { "" };
+                write!(f, "change kafka on {} without a restart{then}", named(nodes))
             }
             Stage::RestartServers { nodes } => write!(f, "restart zookeeper on {} at the same time", named(nodes)),
             Stage::StopMember { node, role } => write!(f, "stop {role} on {node}"),

@@ -15,7 +15,7 @@ use crate::model::{BrokerId, Role};
 use crate::workflow::Round;
 
 use super::document::{Change, Duty, OUTDATED};
-use super::stage::Stage;
+use super::stage::{Adjusts, Stage};
 
 /// The next task begins only if this one is done; otherwise the round ends, and the next round has the whole list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,10 @@ pub enum Task {
     OrderRoll,
     /// Gives the change the state of its rolling restart.
     FollowRoll,
+    /// Goes on only while this node's broker is healthy. Stops the change if it has failed with the new settings.
+    JudgeBroker,
+    /// Goes on once that broker has been healthy for long enough.
+    WatchBroker,
     /// Records that no replica moves any more.
     Rest,
     /// Records that this node has done its own part.
@@ -85,6 +89,10 @@ pub enum Action {
     ProveLogins,
     /// Lets the supervisor reload. Its next child finds that nothing differs.
     Reload,
+    /// Stores the temporary settings with which the broker follows the supervisor's configuration.
+    Adjust,
+    /// Tries to delete them, because the broker will not start again.
+    RemoveTemporary,
     RestartServers(Vec<String>),
     StopMember(Role),
     AwaitEmpty(BrokerId),
@@ -186,6 +194,7 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
         // The change runs at this stage only after the operator has agreed.
         Stage::AwaitClients { .. } => Vec::new(),
         Stage::Reload { .. }
+        | Stage::Adjust { .. }
         | Stage::RestartServers { .. }
         | Stage::StopMember { .. }
         | Stage::Secure { .. }
@@ -202,9 +211,16 @@ fn own_part(stage: &Stage) -> Vec<Task> {
         Stage::Remove { broker, controller, .. } => vec![
             broker.map(Action::AwaitEmpty),
             controller.map(Action::AwaitNoVote),
+            broker.map(|_| Action::RemoveTemporary),
             Some(Action::MarkLeft),
             Some(Action::Stop),
         ],
+        // The settings may kill the broker, so no other node should be about to go down.
+        Stage::Adjust { adjusts: Adjusts::First, .. } => {
+            let adjust = Task::Require(Action::Adjust);
+            return vec![Task::JudgeBroker, Task::Do(Action::AwaitNoLock), adjust, Task::WatchBroker, Task::FinishPart];
+        }
+        Stage::Adjust { adjusts: Adjusts::Others, .. } => return vec![Task::Require(Action::Adjust), Task::FinishPart],
         Stage::Secure { phase, .. } => {
             return vec![Task::Require(Action::ChoosePhase(*phase)), Task::Do(Action::Reload), Task::FinishPart];
         }

@@ -20,6 +20,8 @@ pub enum KafkaFault {
     /// KAFKA-17492. A newer broker that registers with such a controller leaves out each feature that can be off. No
     /// controller raises those features until the broker has registered again.
     MissesFeatures,
+    /// KAFKA-13772. After a change of the number of fetchers, a partition can be with another thread than Kafka assumes.
+    MisplacesFetchers,
 }
 
 /// The first release with a fault, and the first one without it.
@@ -36,6 +38,7 @@ impl KafkaFault {
             KafkaFault::PausesCleaning => &[(ALWAYS, &[4, 2])],
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
             KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
+            KafkaFault::MisplacesFetchers => &[(ALWAYS, &[3, 3])],
         }
     }
 

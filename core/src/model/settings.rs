@@ -32,6 +32,8 @@ pub enum Resource {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Levels {
     pub topic: Settings,
+    /// The broker's own values that `kafka-node apply` has stored until its next start. `broker` lacks them.
+    pub temporary: BTreeMap<String, i64>,
     pub broker: Settings,
     pub cluster: Settings,
     pub file: Settings,
@@ -45,6 +47,19 @@ pub struct Levels {
 pub struct Alteration {
     pub resource: Resource,
     pub values: BTreeMap<&'static str, Option<String>>,
+}
+
+/// Kafka reads `+016` as 16, and reports the text among the synonyms of the key. No tool writes a number like that.
+const TEMPORARY_MARK: &str = "+0";
+
+/// The text with which kafka-node stores a temporary setting (`plan::temporary`).
+pub fn temporary_text(value: i64) -> String {
+    format!("{TEMPORARY_MARK}{value}")
+}
+
+/// The value of a broker's stored setting, if that is a temporary one.
+pub fn temporary_value(text: &str) -> Option<i64> {
+    text.strip_prefix(TEMPORARY_MARK)?.parse().ok().filter(|value| temporary_text(*value) == text)
 }
 
 impl Resource {

@@ -17,6 +17,7 @@ use super::certificates::CertificateSeen;
 use super::resources::RunningJvm;
 use super::restart::{Obstacle, StartFiles, WatchedJvm};
 use super::space::SpaceRound;
+use super::temporary::Removal;
 
 /// The present time by both clocks.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +64,8 @@ pub enum Reading {
     Aftermath(Result<Aftermath, String>),
     /// Of [`Job::RestoreMinInsync`], if a value is lowered: the lines for the journal, or why it stays so.
     MinInsync(Result<Vec<String>, String>),
+    /// Of [`Job::RemoveTemporarySettings`].
+    TemporarySettings(Removal),
     /// Of the writer with this number, about one log directory.
     Synced { writer: u64, path: String, progress: Progress },
     /// That writer has exited, or could not start.
@@ -133,6 +136,8 @@ pub enum Job {
     NoteJudged,
     /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered on this node, if there are any.
     RestoreMinInsync(ActionMode),
+    /// Delete the settings that `kafka-node apply` has stored for an earlier run of the broker.
+    RemoveTemporarySettings,
     /// Let another broker lead the topic of the presences.
     MovePresenceLeader,
     /// Add what kafka-node's own topics lack, if the shared documents are in a topic and a look is due.
@@ -156,6 +161,7 @@ pub enum JobKind {
     Resources,
     PowerCut,
     MinInsync,
+    TemporarySettings,
     PresenceLeader,
     Topics,
     StartFiles,
@@ -179,6 +185,7 @@ impl Job {
             Job::Sample { .. } => JobKind::Resources,
             Job::NoteReady { .. } | Job::ReadAftermath | Job::NoteJudged => JobKind::PowerCut,
             Job::RestoreMinInsync(_) => JobKind::MinInsync,
+            Job::RemoveTemporarySettings => JobKind::TemporarySettings,
             Job::MovePresenceLeader => JobKind::PresenceLeader,
             Job::MaintainTopics(_) => JobKind::Topics,
             Job::ReadStartFiles(_) => JobKind::StartFiles,

@@ -19,6 +19,7 @@ mod restart;
 mod secrets;
 mod space;
 mod switches;
+mod temporary;
 mod views;
 mod wiring;
 mod write_back;
@@ -28,4 +29,5 @@ pub use messages::{Input, Job, JobKind, Now, Output, Reading, Storage, WriterOrd
 pub use resources::RunningJvm;
 pub use restart::{Obstacle, StartFiles, WatchedJvm};
 pub use space::SpaceRound;
+pub use temporary::Removal;
 pub use wiring::{Node, Past, TICK};

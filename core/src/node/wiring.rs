@@ -21,6 +21,7 @@ use super::restart::RestartWatch;
 use super::secrets::Secrets;
 use super::space::Space;
 use super::switches::SwitchState;
+use super::temporary::Leftovers;
 use super::write_back::WriteBack;
 
 /// The time between two [`Input::Tick`]s. The pings for systemd's watchdog depend on it too.
@@ -55,6 +56,7 @@ pub struct Node {
     pub(super) write_back: WriteBack,
     pub(super) power_cut: PowerCut,
     pub(super) minimums: LoweredMinimums,
+    pub(super) leftovers: Leftovers,
     pub(super) presence_leader: PresenceLeader,
     pub(super) damaged: DamagedDocuments,
     pub(super) restart: RestartWatch,
@@ -88,6 +90,7 @@ impl Node {
             write_back: WriteBack::default(),
             power_cut: PowerCut::default(),
             minimums: LoweredMinimums::default(),
+            leftovers: Leftovers::default(),
             presence_leader: PresenceLeader::default(),
             damaged: DamagedDocuments::default(),
             restart: RestartWatch::default(),
@@ -188,6 +191,7 @@ impl Node {
             Reading::LastRun(run) => self.power_cut.note_last_run(now, &run),
             Reading::Aftermath(aftermath) => self.outputs.extend(self.power_cut.judge(now, aftermath)),
             Reading::MinInsync(result) => self.outputs.extend(self.minimums.lines(now, result)),
+            Reading::TemporarySettings(removal) => self.outputs.extend(self.leftovers.note(removal)),
             Reading::Synced { writer, path, progress } => self.write_back.note(now, writer, &path, progress),
             Reading::WriterExited { writer } => self.write_back.note_exit(writer),
             Reading::Storage(storage) => self.storage = storage,
@@ -219,6 +223,7 @@ impl Node {
             JobKind::Secrets => self.secrets.note_end_of_look(now),
             JobKind::Space
             | JobKind::MinInsync
+            | JobKind::TemporarySettings
             | JobKind::PresenceLeader
             | JobKind::Topics
             | JobKind::StartFiles
@@ -260,6 +265,7 @@ impl Node {
         let broker = services.iter().find(|it| it.role == Role::Kafka && it.state == ServiceState::Ready);
         if let Some(run) = broker.and_then(|it| it.run) {
             self.follow_power_cut(now, run);
+            self.remove_temporary_settings(now, run);
         }
     }
 

@@ -32,6 +32,16 @@ pub struct Started {
     pub files: Vec<Option<Vec<u8>>>,
 }
 
+impl Started {
+    /// Lets these `settings` replace the lines of the properties file. Their texts must need no escapes.
+    pub fn add_properties(&mut self, spec: &ServiceSpec, settings: &Settings) {
+        let files = spec.files.iter().zip(&mut self.files);
+        for text in files.filter(|(file, _)| spec.properties_path() == file.path.to_str()).flat_map(|(_, text)| text) {
+            text.extend(settings.iter().flat_map(|(key, value)| format!("\n{key}={value}").into_bytes()));
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     pub role: Role,

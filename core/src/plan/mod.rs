@@ -30,6 +30,7 @@ pub mod renewal;
 pub mod rollback;
 pub mod shutdown;
 pub mod spec;
+pub mod temporary;
 pub mod tuning;
 pub mod unit_file;
 pub mod voter_only;

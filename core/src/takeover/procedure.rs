@@ -70,7 +70,7 @@ pub enum Effect {
     UpdateRecord(Vec<OldService>),
     /// Waits until kafka-node reports that the node is in sync, or its unit has failed.
     AwaitKafkaNode,
-    /// Waits until the cluster shows that the old services are in sync.
+    /// Waits until the cluster shows that the old services are in sync. Then deletes the broker's temporary settings.
     AwaitOld,
     ReleaseLock,
     DeleteRecord,

@@ -11,7 +11,9 @@ use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::model::BrokerId;
+use crate::model::settings::temporary_value;
 pub use crate::model::settings::{Alteration, Levels, Resource, Settings};
+use crate::plan::temporary::is_listed;
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::requests::{DESCRIBE_CONFIGS, Reason};
@@ -64,6 +66,11 @@ impl BrokerClient {
             self.check_resource(DESCRIBE_CONFIGS, resource, result.error_code, result.error_message.as_ref())?;
             let mut levels = Levels::default();
             for synonym in result.configs.iter().flat_map(|config| &config.synonyms) {
+                let value = synonym.value.as_ref().map_or("", |value| value.as_str());
+                if let (2, true, Some(value)) = (synonym.source, is_listed(&synonym.name), temporary_value(value)) {
+                    levels.temporary.insert(synonym.name.as_str().to_owned(), value);
+                    continue;
+                }
                 // The numbers of `DescribeConfigsResponse.ConfigSource`.
                 let level = match synonym.source {
                     1 => &mut levels.topic,
@@ -72,7 +79,6 @@ impl BrokerClient {
                     4 => &mut levels.file,
                     _ => &mut levels.built_in,
                 };
-                let value = synonym.value.as_ref().map_or("", |value| value.as_str());
                 level.insert(synonym.name.as_str().to_owned(), value.to_owned());
                 if synonym.value.is_none() && (1..=4).contains(&synonym.source) {
                     levels.hidden.insert(synonym.name.as_str().to_owned());

@@ -86,6 +86,9 @@ impl EventLoop {
                     results.add(Reading::MinInsync(child.restore_min_insync(mode)));
                 }
             }),
+            Job::RemoveTemporarySettings => self.jobs.run(kind, move |results| {
+                results.add(Reading::TemporarySettings(child.remove_temporary_settings()));
+            }),
             Job::MovePresenceLeader => self.jobs.run(kind, move |_| match child.resign() {
                 Ok(Some(broker)) => {
                     let text = format!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
+use crate::apply::temporary;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::safety::permission::{Permission, check_safety};
 use crate::cluster::safety::snapshot::read_snapshot;
@@ -112,6 +113,15 @@ impl<O: Operator> Site for Node<'_, O> {
             Effect::AwaitKafkaNode => self.wait(async |_, operator| await_kafka_node(config, operator).await),
             Effect::AwaitOld => self.wait(async |_, operator| {
                 await_old(config, operator).await;
+                // The old broker may not admit kafka-node, which must not keep the lock from its release.
+                if config.this_node().roles.kafka
+                    && let Err(error) = temporary::remove_all(&config.without_loopback_login()).await
+                {
+                    operator.progress(&format!(
+                        "cannot delete the temporary settings of kafka-node apply, if there are any: {error}; \
+                         kafka-configs.sh --describe shows their values with +0 in front"
+                    ));
+                }
                 Ok(())
             }),
             Effect::ReleaseLock => self.wait(async |store, _| release_lock(config, store).await),

@@ -106,6 +106,26 @@ impl Schedule {
         Ok(change.expect("a new change").flow.pause_after_first)
     }
 
+    /// Applies a value without a restart that crashes a broker after `seconds`, while automation repeats the command.
+    /// Returns how many brokers have got it, and the state of the change.
+    pub fn apply_deadly_value(mut self, seconds: u64) -> Result<(u64, RollState), Broken> {
+        self.world.borrow_mut().calm_down();
+        while self.finish(Kind::Command, None)? != Ok(true) {
+            self.tick()?;
+        }
+        let mut world = self.world.borrow_mut();
+        world.adjusts = true;
+        world.crashes_after = Some(seconds);
+        world.edit("second edit", |files| files.value = Value::Good(2));
+        drop(world);
+        for _ in 0..6 {
+            assert!(self.finish(Kind::Automation, None)?.is_ok());
+            (0..50).try_for_each(|_| self.tick())?;
+        }
+        let world = self.world.borrow();
+        Ok((world.counts["adjustment"], world.doc.flow().expect("a change").state.clone()))
+    }
+
     /// Runs one command on the first node to its end.
     fn finish(&mut self, kind: Kind, job: Option<Job>) -> Result<Result<bool, String>, Broken> {
         let mut command = apply(&self.world, 0, kind, &Request { job, ..Request::default() });

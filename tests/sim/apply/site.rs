@@ -1,8 +1,11 @@
 //! What each effect of a worker or a command does to the model. Their order is that of the product.
 
+use std::time::Duration;
+
 use kafka_node_core::apply::begin::Planner;
 use kafka_node_core::apply::cluster_facts::ClusterFacts;
 use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::planning::{self, Known, Planned};
 use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::apply::stage::Stage;
@@ -65,6 +68,19 @@ impl Site for Link {
         if is_optional { Ok(()) } else { done }
     }
 
+    async fn broker(&mut self) -> Result<BrokerSeen, String> {
+        self.step().await;
+        let world = self.world.borrow();
+        let machine = &world.machines[self.node];
+        Ok(BrokerSeen {
+            ready_run: Some(format!("{}.{}", machine.boots, machine.crashes)),
+            is_in_sync: true,
+            has_restarted: machine.crashes > 0,
+            has_former_settings: false,
+            settle: Duration::from_secs(60),
+        })
+    }
+
     async fn order(&mut self, nodes: &[NodeName], _: Option<&str>) -> Vec<NodeName> {
         self.step().await;
         nodes.to_vec()
@@ -104,6 +120,11 @@ impl Site for Link {
                 outcome.reloads = world.machines[node].loaded != world.files;
                 world.machines[node].loaded = world.files.clone();
                 if outcome.reloads { Round::Continues } else { Round::Done }
+            }),
+            Action::Adjust => self.effect(|world| Ok(world.adjust(node))).await,
+            Action::RemoveTemporary => local(&mut |world| {
+                world.machines[node].temporary = None;
+                Round::Done
             }),
             Action::StopMember(_) => local(&mut |world| {
                 world.check_stop(node, 0);

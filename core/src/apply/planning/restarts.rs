@@ -1,7 +1,7 @@
-//! The rolling restarts of the JVMs that differ from the files.
+//! The rolling restarts of the JVMs that differ from the files, and the brokers that can do without one.
 
 use crate::apply::report::Restart;
-use crate::apply::stage::Stage;
+use crate::apply::stage::{Adjusts, Stage};
 use crate::model::Role;
 
 use super::Planner;
@@ -9,11 +9,16 @@ use super::Planner;
 impl Planner<'_> {
     /// Restarts the JVMs that differ, except the ZooKeeper servers of the nodes that have `restarted` them.
     pub(super) fn restart_those_that_differ(&mut self, restarted: &[String]) {
+        let adjusted = self.adjust_brokers();
         let mut jvms = Vec::new();
         let mut reasons = Vec::new();
         for node in self.config.nodes.iter().filter(|node| !node.leaves) {
             let Some(report) = self.report(node) else { continue };
-            let is_fresh = |role| role == Role::ZooKeeper && restarted.contains(&report.node);
+            let is_fresh = |role| match role {
+                Role::ZooKeeper => restarted.contains(&report.node),
+                Role::Kafka => adjusted.contains(&report.node),
+                Role::Controller => false,
+            };
             let due: Vec<&Restart> =
                 report.restarts.iter().filter(|it| node.roles.has(it.role) && !is_fresh(it.role)).collect();
             if due.is_empty() {
@@ -34,5 +39,27 @@ impl Planner<'_> {
         if !jvms.is_empty() {
             self.add(Stage::Restart { jvms, first: None, drains: Vec::new() }, reasons.join("\n"));
         }
+    }
+
+    /// Returns the nodes whose broker gets its settings without a restart.
+    fn adjust_brokers(&mut self) -> Vec<String> {
+        let mut nodes = Vec::new();
+        let mut reasons = Vec::new();
+        for node in self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves) {
+            let Some(report) = self.report(node).filter(|report| report.needs_no_restart) else { continue };
+            let Some(restart) = report.restarts.iter().find(|it| it.role == Role::Kafka) else { continue };
+            nodes.push(report.node.clone());
+            reasons.push(format!("{} kafka: {}", node.name, restart.reasons.join("; ")));
+        }
+        let Some((first, others)) = nodes.split_first() else { return nodes };
+        if self.pauses {
+            self.planned.notes.push("a restart changes each setting, because of --pause-after-first".to_owned());
+            return Vec::new();
+        }
+        self.add(Stage::Adjust { nodes: vec![first.clone()], adjusts: Adjusts::First }, reasons.remove(0));
+        if !others.is_empty() {
+            self.add(Stage::Adjust { nodes: others.to_vec(), adjusts: Adjusts::Others }, reasons.join("\n"));
+        }
+        nodes
     }
 }

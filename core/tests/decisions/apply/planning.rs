@@ -30,6 +30,8 @@ mod securing;
 mod servers;
 #[path = "planning/setup.rs"]
 mod setup;
+#[path = "planning/temporary.rs"]
+mod temporary;
 #[path = "planning/unchecked.rs"]
 mod unchecked;
 

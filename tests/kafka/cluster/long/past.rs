@@ -8,6 +8,7 @@ mod pastes;
 #[path = "../../../support/subcommands.rs"]
 #[allow(dead_code)] // `tests/functions` needs the other lists
 mod subcommands;
+mod temporary;
 pub mod tour;
 mod upgrades;
 

@@ -100,7 +100,7 @@ mod variants {
         let (is_aborted, said) = say(&bed, 1, &["upgrade", "abort"]);
         assert!(is_aborted && !said.contains("warning"), "{said}\n{}", bed.story(1));
 
-        drop_in(&bed, "urgent", "kafka.properties.'num.io.threads' = 9");
+        drop_in(&bed, "urgent", "kafka.properties.'queued.max.requests' = 9");
         let (is_applied, said) = say(&bed, 1, &["apply", "--yes"]);
         assert!(is_applied, "{said}\n{}", bed.story(1));
         assert!(said.contains("kafkanode1 controller: the release changes from Kafka 4.4.0 to 3.9.1"), "{said}");
@@ -109,7 +109,7 @@ mod variants {
             bed.until(1, "on its own release", START, |it| ready(it) && it["node"]["kafka_release"] == "3.9.1");
         assert!(!waits_for(&status, "former-settings"), "{}", bed.story(1));
         let rendered = fs::read_to_string(bed.node_dir(1).join("run/server.properties")).expect("its properties");
-        assert!(rendered.contains("\nnum.io.threads=9\n"), "{rendered}");
+        assert!(rendered.contains("\nqueued.max.requests=9\n"), "{rendered}");
     }
 
     fn with_policy(net: &str) -> Bed {

@@ -152,8 +152,11 @@ fn a_node_with_kraft_goes_from_3_6_to_4_with_its_records() {
     };
     let (is_applied, said) = edit("controller.quorum = 'dynamic'");
     assert!(!is_applied && said.contains("would end the way back"), "{said}");
-    let (is_applied, said) = edit("kafka.properties.'num.io.threads' = 3");
-    assert!(is_applied && properties(&bed, 1).contains("num.io.threads=3") && broker(&bed, 1).contains(&new), "{said}");
+    let (is_applied, said) = edit("kafka.properties.'queued.max.requests' = 300");
+    assert!(
+        is_applied && properties(&bed, 1).contains("queued.max.requests=300") && broker(&bed, 1).contains(&new),
+        "{said}"
+    );
     assert_waits(&bed, "cannot be undone");
     assert_eq!(write_and_read("soak"), 21);
     bed.until_printed(1, "upgrade status", "way back: kafka-node upgrade --back");

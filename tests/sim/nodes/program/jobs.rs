@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kafka_node_core::cluster::documents::presence::OVERDUE;
 use kafka_node_core::model::Role;
-use kafka_node_core::node::{Input, Job, JobKind, Obstacle, Reading, RunningJvm, StartFiles, WatchedJvm};
+use kafka_node_core::node::{Input, Job, JobKind, Obstacle, Reading, Removal, RunningJvm, StartFiles, WatchedJvm};
 use kafka_node_core::resources::sample::{Directory, Jvm, Looks, Sample};
 use kafka_node_core::write_back::cut::{Aftermath, Traces};
 use kafka_node_core::write_back::last_run::LastRun;
@@ -60,6 +60,9 @@ impl World {
                     );
                 }
                 self.deliver(JAVA_JUDGES, node, Input::Ended(kind));
+            }
+            Job::RemoveTemporarySettings => {
+                self.end_job(node, kind, Some(Reading::TemporarySettings(Removal::Done(Vec::new()))));
             }
             // No command lowers a minimum here, kafka-node's own topics have no records, and there is no TLS and no secret.
             Job::RestoreMinInsync(_)

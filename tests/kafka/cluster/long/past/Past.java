@@ -65,6 +65,7 @@ public class Past {
             case "large-for" -> writeThrough(Integer.parseInt(words[1]), Integer.parseInt(words[2]));
             case "quota" -> quota();
             case "connect" -> connect(words[1], words[2]);
+            case "connections" -> connections(words[1], words[2], Integer.parseInt(words[3]));
             case "abort" -> abort();
             default -> throw new IllegalArgumentException(words[0]);
         };
@@ -277,7 +278,7 @@ public class Past {
         try (Admin admin = admin()) {
             admin.createTopics(List.of(new NewTopic(topic, Map.of(0, List.of(broker))))).all().get();
             try {
-                return write(Map.of(), topic, 1, 0, 1, bytes);
+                return write(Map.of("max.request.size", "10000000"), topic, 1, 0, 1, bytes);
             } finally {
                 admin.deleteTopics(List.of(topic)).all().get();
             }
@@ -292,6 +293,33 @@ public class Past {
         } catch (SocketTimeoutException silence) {
             return "admitted";
         }
+    }
+
+    /** How many of so many connections from one address the broker keeps open. */
+    static String connections(String broker, String from, int count) throws Exception {
+        String[] address = servers.split(",")[Integer.parseInt(broker) - 1].split(":");
+        List<Socket> sockets = new ArrayList<>();
+        int open = 0;
+        try {
+            while (sockets.size() < count) {
+                sockets.add(new Socket(address[0], Integer.parseInt(address[1]), InetAddress.getByName(from), 0));
+            }
+            // The broker judges them in order, so the last one needs the longest wait.
+            Collections.reverse(sockets);
+            for (Socket socket : sockets) {
+                socket.setSoTimeout(socket == sockets.get(0) ? 1000 : 1);
+                try {
+                    socket.getInputStream().read();
+                } catch (SocketTimeoutException silence) {
+                    open++;
+                }
+            }
+        } finally {
+            for (Socket socket : sockets) {
+                socket.close();
+            }
+        }
+        return open + " open";
     }
 
     /** Only a coordinator that still knows the open transaction and its partitions aborts it for the next producer. */

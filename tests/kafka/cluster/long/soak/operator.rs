@@ -60,13 +60,13 @@ pub fn command_of(procedure: Procedure, bed: &Bed, n: usize) -> String {
 /// A setting that needs a restart of each broker.
 pub fn set_threads(bed: &Bed, threads: usize) {
     let [new, file] = ["threads.new", "conf.d/threads.toml"].map(|name| bed.config().with_file_name(name));
-    fs::write(&new, format!("kafka.properties.'num.io.threads' = {threads}")).expect("written");
+    fs::write(&new, format!("kafka.properties.'num.recovery.threads.per.data.dir' = {threads}")).expect("written");
     fs::rename(new, file).expect("a drop-in");
 }
 
 pub fn runs_with_threads(bed: &Bed, n: usize, threads: usize) -> bool {
     let properties = fs::read_to_string(bed.node_dir(n).join("run/server.properties"));
-    properties.is_ok_and(|text| text.contains(&format!("\nnum.io.threads={threads}\n")))
+    properties.is_ok_and(|text| text.contains(&format!("\nnum.recovery.threads.per.data.dir={threads}\n")))
 }
 
 /// What `systemctl reload` does. A supervisor that does not respond yet would die of the signal.

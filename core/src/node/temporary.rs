@@ -1,0 +1,91 @@
+//! When the node deletes the temporary settings of its broker's earlier runs (`plan::temporary`).
+//!
+//! It looks once at each run, whatever its own files say: `state_dir` may be new, and Kafka can bring a deleted setting
+//! back ([`crate::model::KafkaFault::RevivesSettings`]). No switch stops it, because it completes an operator's `apply`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::{Moment, Priority, RunId};
+
+use super::messages::{Job, JobKind, Output};
+use super::wiring::Node;
+
+/// The pause after a failure doubles from the first to the last. kafka-node may never be able to log in.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const LAST_PAUSE: Duration = Duration::from_secs(600);
+
+/// The result of a look.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Removal {
+    /// With the keys that were deleted.
+    Done(Vec<String>),
+    /// The settings of the broker are unknown.
+    Unread(String),
+    Failed(String),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Leftovers {
+    /// The run of the last look.
+    run: Option<RunId>,
+    /// `None` if that run has no leftover.
+    next_look: Option<Moment>,
+    pause: Duration,
+}
+
+impl Leftovers {
+    fn begins_look(&mut self, now: Moment, run: RunId) -> bool {
+        if self.run != Some(run) {
+            *self = Leftovers { run: Some(run), next_look: Some(now), pause: FIRST_PAUSE };
+        }
+        let is_due = self.next_look.is_some_and(|due| due <= now);
+        if is_due {
+            self.next_look = Some(now + self.pause);
+            self.pause = (self.pause * 2).min(LAST_PAUSE);
+        }
+        is_due
+    }
+
+    pub(super) fn note(&mut self, removal: Removal) -> Option<Output> {
+        match removal {
+            Removal::Done(keys) => {
+                self.next_look = None;
+                let text = format!("deleted the temporary settings of the broker's earlier run: {}", keys.join(", "));
+                (!keys.is_empty()).then_some(Output::Log(Priority::Info, text))
+            }
+            Removal::Unread(error) => {
+                Some(Output::Log(Priority::Debug, format!("cannot look for temporary settings: {error}")))
+            }
+            Removal::Failed(error) => Some(Output::Announce(Priority::Warning, format!("{error}; retrying"))),
+        }
+    }
+}
+
+impl Node {
+    /// `run` is that of the broker, which is ready.
+    pub(super) fn remove_temporary_settings(&mut self, now: Moment, run: RunId) {
+        if !self.is_running(JobKind::TemporarySettings) && self.leftovers.begins_look(now, run) {
+            self.run(Job::RemoveTemporarySettings);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_run_is_examined_until_that_succeeds() {
+        let mut leftovers = Leftovers::default();
+        let looks = |leftovers: &mut Leftovers, run, seconds: std::ops::Range<u64>| {
+            let at = |second: &u64| Moment::ZERO + Duration::from_secs(*second);
+            Vec::from_iter(seconds.filter(|second| leftovers.begins_look(at(second), RunId(run))))
+        };
+        assert_eq!(looks(&mut leftovers, 1, 0..20), [0, 2, 6, 14]);
+        assert!(leftovers.note(Removal::Done(Vec::new())).is_none());
+        assert_eq!(looks(&mut leftovers, 1, 20..2000), [0; 0]);
+        assert_eq!(looks(&mut leftovers, 2, 2000..2003), [2000, 2002]);
+    }
+}
