@@ -182,6 +182,12 @@ impl Site for RealSite<'_> {
                 outcome.lines.extend(line);
                 return Ok(round);
             }
+            // The broker has its settings, so a failure here is no reason to stop the change.
+            Action::RecordSettings => {
+                let error = files(config).and_then(temporary::record_as_ready).err();
+                outcome.lines.extend(error.map(|it| format!("apply: cannot save the settings of kafka: {it}")));
+                None
+            }
             // If one stays, kafka-node deletes it when another broker starts with this id.
             Action::RemoveTemporary => {
                 let _ = temporary::remove_all(config).await;

@@ -11,13 +11,15 @@ use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::client::kafka::broker::BrokerClient;
 use crate::config::{Config, pairs};
 use crate::jvm::former::Record;
+use crate::jvm::pending::compare;
 use crate::jvm::{started, temporary as record};
 use crate::machine::deadline::{Deadline, poll};
 use crate::model::settings::{Alteration, Levels, Resource, Settings, temporary_text};
 use crate::model::{BrokerReadiness, Role, ServiceState};
 use crate::plan::diff::Difference;
 use crate::plan::dynamic::UpdateMode;
-use crate::plan::temporary::{self, Broker, NeedsRestart, Targets};
+use crate::plan::temporary::{self, Broker, NeedsRestart, Note, Targets};
+use crate::preflight::plan_here;
 use crate::report::ask;
 use crate::workflow::Round;
 
@@ -36,6 +38,7 @@ pub const REMOVAL_LIMIT: Duration = Duration::from_secs(60);
 struct OwnBroker {
     client: BrokerClient,
     resource: Resource,
+    note: Note,
     levels: Levels,
 }
 
@@ -47,7 +50,7 @@ pub async fn refresh_record(running: &Config) {
         && let Ok(broker) = OwnBroker::connect(running).await
     {
         // The former record is right unless an operator has acted.
-        let _ = record::write(state_dir, run, &broker.levels);
+        let _ = record::write(state_dir, run, &broker.levels, &Targets::new());
     }
 }
 
@@ -120,9 +123,8 @@ pub async fn adjust(config: &Config) -> Result<(Round, Option<String>), String> 
 
     let mut own = OwnBroker::connect(config).await?;
     if recorded.is_none() {
-        // From here on the supervisor takes each temporary setting for one of this run.
+        // With the record below, the supervisor takes each temporary setting for one of this run.
         own.remove_all().await?;
-        record::write(state_dir, run, &own.levels)?;
     }
     let release = of_running(config, &running).kafka;
     let broker = Broker { levels: &own.levels, release: &release, quorum: config.quorum() };
@@ -132,9 +134,25 @@ pub async fn adjust(config: &Config) -> Result<(Round, Option<String>), String> 
             return Ok((Round::Outdated(format!("{OUTDATED}: {}", sentences(&obstacles).join("; "))), None));
         }
     };
+    record::write(state_dir, run, &own.levels, &targets)?;
     let reached = own.reach(&targets).await;
-    record::write(state_dir, run, &own.levels)?;
+    // A request that has failed may still arrive.
+    let open = if reached.is_ok() { Targets::new() } else { targets };
+    record::write(state_dir, run, &own.levels, &open)?;
     reached.map(|()| (Round::Done, Some(format!("apply: changed {} without a restart", keys.join(", ")))))
+}
+
+/// Records that the broker is ready with the settings of `files`, if it is. The supervisor does so only after a start.
+pub fn record_as_ready(files: Config) -> Result<(), String> {
+    let seen = broker_seen(&files)?;
+    let plan = plan_here(files).map_err(|finding| finding.objection().to_string())?;
+    if seen.ready_run.is_none() || seen.has_former_settings || compare(&plan)?.restarts().contains(&Role::Kafka) {
+        return Ok(());
+    }
+    let state_dir = &plan.config.paths.state_dir;
+    let former = Record::read(state_dir, Role::Kafka);
+    let ready = former.map_or_else(|| Record::of(&plan), |former| former.followed_by(&plan, Role::Kafka));
+    ready.write(state_dir, Role::Kafka).map_err(|error| error.to_string())
 }
 
 /// Deletes the temporary settings of the broker, unless `apply` has stored them in its present run.
@@ -144,12 +162,15 @@ pub async fn remove_leftovers(config: &Config) -> Removal {
         Err(error) => return Removal::Unread(error),
     };
     // `adjust` writes the record first, so it must be read last.
-    if record::read(&config.paths.state_dir).is_some() {
+    let state_dir = &config.paths.state_dir;
+    if record::read(state_dir).is_some() {
         return Removal::Done(Vec::new());
     }
     let keys = Vec::from_iter(temporary::none_of(&own.levels).into_keys().map(str::to_owned));
     match own.remove_all().await {
-        Ok(()) => Removal::Done(keys),
+        // `adjust` may have begun meanwhile.
+        Ok(()) if record::read(state_dir).is_some() => Removal::Done(keys),
+        Ok(()) => record::remove(state_dir).map_or_else(Removal::Failed, |()| Removal::Done(keys)),
         Err(error) => Removal::Failed(format!(
             "cannot delete the temporary {} of kafka-node apply, which overrides the broker's file: {error}",
             keys.join(", ")
@@ -159,7 +180,8 @@ pub async fn remove_leftovers(config: &Config) -> Removal {
 
 /// Deletes all temporary settings, because kafka-node will not see the next start of the broker.
 pub async fn remove_all(config: &Config) -> Result<(), String> {
-    OwnBroker::connect(config).await?.remove_all().await
+    OwnBroker::connect(config).await?.remove_all().await?;
+    record::remove(&config.paths.state_dir)
 }
 
 pub fn broker_seen(config: &Config) -> Result<BrokerSeen, String> {
@@ -189,13 +211,15 @@ impl OwnBroker {
         let (any, metadata) = found.map_err(|error| error.to_string())?;
         let address = metadata.brokers.get(&id).ok_or("the broker is not registered")?;
         let client = any.connector().client(address.clone());
-        let mut own = OwnBroker { client, resource: Resource::Broker(id), levels: Levels::default() };
+        let note = record::note(&config.paths.state_dir);
+        let mut own = OwnBroker { client, resource: Resource::Broker(id), note, levels: Levels::default() };
         own.read().await.map(|()| own)
     }
 
     async fn read(&mut self) -> Result<(), String> {
         let read = self.client.settings(std::slice::from_ref(&self.resource), &[], LIMIT).await;
         self.levels = read.map_err(|error| error.to_string())?.pop().unwrap_or_default();
+        temporary::claim_noted(&mut self.levels, &self.note);
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! Effects: the shared documents, the clock, signals, the terminal.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use serde_json::json;
@@ -28,6 +29,7 @@ use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
 use crate::config::Config;
 use crate::diagnosis::overrides::{self, Overridden};
 use crate::machine::chosen_logins;
+use crate::machine::deadline::{Deadline, poll};
 use crate::membership::placement::Job;
 use crate::model::ObjectionCode::{BrokerUnknown, Irreversible, JobUnfinished, OldPortsInUse};
 use crate::model::ObjectionCode::{ScramSuperUser, SettingOverridden};
@@ -45,6 +47,9 @@ use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
 
+/// A node deletes the temporary settings of its broker within this time after a start.
+const LEFTOVERS_LAST: Duration = Duration::from_secs(10);
+const LEFTOVERS_PAUSE: Duration = Duration::from_millis(500);
 const NOT_STARTED: &str = "apply changes a running cluster, but this node is stopped. To see what it would start: \
                            kafka-node plan; to start it: systemctl start kafka-node";
 
@@ -197,7 +202,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
                 let exit = follow(config, store, None, false, Screen::new()).await;
                 if exit == Exit::Yes {
                     // After a change of the ports or logins this command may reach no broker.
-                    let overridden = read_overridden(config).await;
+                    let overridden = read_lasting_overridden(config).await;
                     if let Some(text) = after_change(&overridden).filter(|_| !overridden.is_down) {
                         print(&text);
                     }
@@ -317,7 +322,12 @@ async fn begin(
     let (planned, change) = loop {
         let comparison = command.compare(&request, retries).await?;
         if request.job.is_none() && !matches!(comparison, Comparison::NotSetUp) {
-            overridden = read_overridden(config).await;
+            overridden = if matches!(&comparison, Comparison::Planned(planned, _) if planned.stages.is_empty()) {
+                read_lasting_overridden(config).await
+            } else {
+                // A restart of the change may end them. Its end names those that stay.
+                read_overridden(config).await.without_leftovers()
+            };
         }
         let (planned, before) = match comparison {
             Comparison::Planned(planned, before) => (planned, before),
@@ -405,7 +415,7 @@ async fn begin(
             let exit = follow(config, command.documents, Some(&id), start.yes && joined.is_some(), screen).await;
             if exit == Exit::Yes && request.job.is_none() {
                 // After a change of the ports or logins this command may reach no broker. Then the plan's list stays.
-                let latest = read_overridden(config).await;
+                let latest = read_lasting_overridden(config).await;
                 if !latest.is_down {
                     overridden = latest;
                 }
@@ -446,6 +456,16 @@ async fn begin(
 async fn read_overridden(config: &Config) -> Overridden {
     let files = config.origin.config();
     overrides::read(config, files.as_ref().unwrap_or(config), REQUEST_TIMEOUT).await
+}
+
+/// Gives a broker that has just started the time to lose its temporary settings.
+async fn read_lasting_overridden(config: &Config) -> Overridden {
+    let attempt = async || {
+        let found = read_overridden(config).await;
+        if found.has_leftovers() { Err(found) } else { Ok(found) }
+    };
+    let (Ok(found) | Err(found)) = poll(Deadline::after(LEFTOVERS_LAST), LEFTOVERS_PAUSE, attempt).await;
+    found
 }
 
 fn warnings(overridden: &Overridden) -> Vec<String> {

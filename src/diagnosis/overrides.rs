@@ -43,6 +43,9 @@ pub(crate) struct OverriddenProperty {
     code: &'static str,
     command: String,
     differs: bool,
+    /// A temporary setting of `apply`, which the node deletes after a start of its broker.
+    #[serde(skip)]
+    is_leftover: bool,
     nodes: Vec<String>,
     property: String,
     text: String,
@@ -66,12 +69,14 @@ pub(crate) async fn read(running: &Config, files: &Config, limit: Duration) -> O
     };
     let brokers = BTreeMap::from_iter(brokers.into_iter().flatten().flatten());
     let mut stored = StoredSettings { brokers, keeps_min_insync, releases: BTreeMap::new() };
+    let leftovers = overrides::expose_leftovers(files, &mut stored);
     let has_forgettable = stored.brokers.values().any(|levels| !forgettable(&levels.file).is_empty());
     if has_forgettable || !overrides::find(files, &stored).is_empty() {
         stored.releases = releases(running, deadline.left()).await;
     }
     let start = tool(running, &client, "kafka-configs.sh");
-    let properties = overrides::find(files, &stored).into_iter().map(|it| OverriddenProperty::new(it, &start));
+    let properties =
+        overrides::find(files, &stored).into_iter().map(|it| OverriddenProperty::new(it, &start, &leftovers));
     Overridden {
         properties: properties.collect(),
         forgotten: forgotten::find(files, &stored),
@@ -95,10 +100,15 @@ pub(crate) async fn releases(config: &Config, limit: Duration) -> BTreeMap<Broke
 }
 
 impl OverriddenProperty {
-    fn new(Override { property, on, nodes, differs, text, options, cautions }: Override, tool: &str) -> Self {
+    fn new(
+        Override { property, on, nodes, differs, text, options, cautions }: Override,
+        tool: &str,
+        leftovers: &[(Resource, String)],
+    ) -> Self {
+        let is_leftover = leftovers.iter().any(|(resource, key)| *resource == on && *key == property);
         let code = if on == Resource::Cluster { "cluster-default" } else { "broker-override" };
         let command = options.map_or_else(|| forgotten::RESTART.to_owned(), |options| format!("{tool} {options}"));
-        OverriddenProperty { cautions, code, command, differs, nodes, property, text }
+        OverriddenProperty { cautions, code, command, differs, is_leftover, nodes, property, text }
     }
 
     fn finding(&self) -> Finding {
@@ -116,6 +126,15 @@ impl Overridden {
         let forgotten =
             self.forgotten.iter().map(|it| Finding::new(Weight::Warn, "retention-forgotten", &it.text, &it.remedy));
         forgotten.chain(self.properties.iter().map(OverriddenProperty::finding)).chain(note).collect()
+    }
+
+    pub(crate) fn has_leftovers(&self) -> bool {
+        self.properties.iter().any(|it| it.is_leftover)
+    }
+
+    pub(crate) fn without_leftovers(mut self) -> Overridden {
+        self.properties.retain(|it| !it.is_leftover);
+        self
     }
 
     /// The sentence about the brokers that have not reported.

@@ -1,5 +1,6 @@
 //! The record of the temporary settings of the running broker (`plan::temporary`), for comparisons that ask no broker.
-//! It counts only for its own run, so nothing has to remove it. Without it, the supervisor deletes those settings.
+//! They count only for their own run; without them, the supervisor deletes what the broker has stored. The record's note
+//! counts until that is done.
 //!
 //! Effects: reads the run file and `/proc`; reads and writes a file in `state_dir`.
 
@@ -8,12 +9,22 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::machine::atomic_write::{Durability, write_whole};
+use serde::{Deserialize, Serialize};
+
+use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::model::settings::{Levels, Settings};
 use crate::model::{Role, RunId};
+use crate::plan::temporary::{self, Note, Targets};
 
 use super::files::PLAIN_MODE;
 use super::{RunFile, alive};
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    run: u64,
+    settings: Settings,
+    note: Note,
+}
 
 pub fn file(state_dir: &Path) -> PathBuf {
     state_dir.join("temporary-settings")
@@ -25,20 +36,49 @@ pub fn broker_run(state_dir: &Path) -> Option<RunId> {
     runs.iter().rfind(|record| record.role == Role::Kafka && alive(state_dir, record)).map(|record| record.run)
 }
 
-/// `None` unless `apply` has begun to store settings for the broker that runs now. Blocks.
-pub fn read(state_dir: &Path) -> Option<Settings> {
-    let (run, settings): (u64, Settings) = serde_json::from_slice(&fs::read(file(state_dir)).ok()?).ok()?;
-    (broker_run(state_dir) == Some(RunId(run))).then_some(settings)
+fn of_any_run(state_dir: &Path) -> Option<Record> {
+    serde_json::from_slice(&fs::read(file(state_dir)).ok()?).ok()
 }
 
-/// Records what the broker of `run` has reported. Blocks.
-pub fn write(state_dir: &Path, run: RunId, levels: &Levels) -> Result<(), String> {
+/// `None` unless `apply` has begun to store settings for the broker that runs now. Blocks.
+pub fn read(state_dir: &Path) -> Option<Settings> {
+    let record = of_any_run(state_dir)?;
+    (broker_run(state_dir) == Some(RunId(record.run))).then_some(record.settings)
+}
+
+/// Also that of an earlier run. Blocks.
+pub fn note(state_dir: &Path) -> Note {
+    of_any_run(state_dir).map(|record| record.note).unwrap_or_default()
+}
+
+/// Records what the broker of `run` has reported, and the `targets` that it may get next. Blocks.
+pub fn write(state_dir: &Path, run: RunId, levels: &Levels, targets: &Targets) -> Result<(), String> {
     let settings = Settings::from_iter(levels.temporary.iter().map(|(key, value)| (key.clone(), value.to_string())));
-    if read(state_dir).as_ref() == Some(&settings) {
-        return Ok(());
-    }
-    let text = serde_json::to_vec(&(run.0, settings)).unwrap_or_default();
+    let record = Record { run: run.0, settings, note: temporary::note(levels, targets) };
+    let text = serde_json::to_vec(&record).unwrap_or_default();
     let path = file(state_dir);
-    write_whole(&path, &text, PLAIN_MODE, Durability::Process)
+    write_whole(&path, &text, PLAIN_MODE, Durability::PowerCut)
         .map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+/// The broker has no temporary setting any more, and a later value with a noted number is the operator's. Blocks.
+pub fn remove(state_dir: &Path) -> Result<(), String> {
+    let path = file(state_dir);
+    remove_whole(&path).map_err(|error| format!("cannot remove {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_note_outlasts_its_run() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_dir = directory.path();
+        write(state_dir, RunId(1), &Levels::default(), &Targets::from([("num.io.threads", Some(9))])).unwrap();
+        assert_eq!(read(state_dir), None);
+        assert_eq!(note(state_dir), Note::from([("num.io.threads".to_owned(), 9)]));
+        remove(state_dir).unwrap();
+        assert!(note(state_dir).is_empty());
+    }
 }

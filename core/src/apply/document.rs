@@ -145,7 +145,8 @@ impl Procedure for ApplyDoc {
 
     fn render(&self) -> String {
         let secures = |change: &Change| change.flow.stages.iter().any(Stage::is_of_securing);
-        let adjusts = |change: &Change| change.flow.stages.iter().any(|it| matches!(it, Stage::Adjust { .. }));
+        let adjusts =
+            |change: &Change| change.flow.stages.iter().any(|it| matches!(it, Stage::Reload { adjusts: Some(_), .. }));
         match &self.change {
             Some(it) if it.evens_out_disks() && it.is_active(None) => json::render_as(LATEST_FORMAT, self),
             Some(it) if adjusts(it) && !it.flow.is_over(None) => json::render_as(LATEST_FORMAT, self),

@@ -108,6 +108,24 @@ pub fn find(config: &Config, stored: &StoredSettings) -> Vec<Override> {
     found
 }
 
+/// Lets [`find`] see each temporary setting that contradicts a line with which its broker has started, and which the files
+/// still have. Returns those. Beside any other line it is the trace of an edit, which `apply` is about to follow.
+pub fn expose_leftovers(config: &Config, stored: &mut StoredSettings) -> Vec<(Resource, String)> {
+    let mut leftovers = Vec::new();
+    for node in staying_brokers(config) {
+        let Some(levels) = stored.brokers.get_mut(&node.broker) else { continue };
+        for property in &node.properties {
+            let Some(value) = levels.temporary.get(&property.key).map(i64::to_string) else { continue };
+            let differs = compare(&property.key, Some(value.as_str()), &property.value, 1) == Comparison::Different;
+            if differs && !lacks(levels, property) {
+                levels.broker.insert(property.key.clone(), value);
+                leftovers.push((Resource::Broker(node.broker), property.key.clone()));
+            }
+        }
+    }
+    leftovers
+}
+
 /// The nodes whose broker stays, but has not reported its settings.
 pub fn unread(config: &Config, stored: &StoredSettings) -> Vec<String> {
     let silent = staying_brokers(config).filter(|node| !stored.brokers.contains_key(&node.broker));

@@ -339,7 +339,7 @@ impl<'a> Planner<'a> {
 
     fn reload(&mut self, nodes: Vec<String>, servers: Option<&[&Node]>) {
         if !nodes.is_empty() {
-            let stage = Stage::Reload { nodes, servers: servers.map(names) };
+            let stage = Stage::Reload { nodes, servers: servers.map(names), adjusts: None };
             self.add(stage, "the configuration has changed; the JVMs keep running");
         }
     }

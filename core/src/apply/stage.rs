@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::config::node_logins::LoginStep;
 use crate::config::security::SecurityPhase;
@@ -11,7 +10,7 @@ use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Role};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(remote = "Self", rename_all = "kebab-case", tag = "is")]
+#[serde(rename_all = "kebab-case", tag = "is")]
 pub enum Stage {
     /// One request makes a static quorum of controllers dynamic. There is no way back.
     DynamicQuorum,
@@ -20,6 +19,9 @@ pub enum Stage {
     Reload {
         nodes: Vec<String>,
         servers: Option<Vec<String>>,
+        /// If set, it is their brokers that get the settings of the files, without a restart (`plan::temporary`).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        adjusts: Option<Adjusts>,
     },
     AddVoter {
         node: String,
@@ -39,11 +41,6 @@ pub enum Stage {
         /// The removed log directories of these brokers. They are drained again just before.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         drains: Vec<(BrokerId, String)>,
-    },
-    /// The brokers of these nodes get the settings of their own files without a restart (`plan::temporary`).
-    Adjust {
-        nodes: Vec<String>,
-        adjusts: Adjusts,
     },
     /// The ZooKeeper servers of these nodes restart at the same time.
     RestartServers {
@@ -92,27 +89,6 @@ pub enum Adjusts {
     Others,
 }
 
-/// [`Stage::Adjust`] is stored as a kind of reload. The last change stays in the document, and a release that cannot
-/// read it could never begin another one. While the change runs, its format keeps such a release from it.
-impl Serialize for Stage {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if let Stage::Adjust { nodes, adjusts } = self {
-            return json!({"is": "reload", "nodes": nodes, "adjusts": adjusts}).serialize(serializer);
-        }
-        Stage::serialize(self, serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Stage {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Stage, D::Error> {
-        let mut fields = Value::deserialize(deserializer)?;
-        if fields.get("adjusts").is_some() {
-            fields["is"] = json!("adjust");
-        }
-        Stage::deserialize(fields).map_err(de::Error::custom)
-    }
-}
-
 impl Stage {
     pub fn moves_replicas(&self) -> bool {
         matches!(self, Stage::Move { .. } | Stage::Remove { .. })
@@ -130,7 +106,6 @@ impl Stage {
     pub fn own_parts(&self) -> &[String] {
         match self {
             Stage::Reload { nodes, .. }
-            | Stage::Adjust { nodes, .. }
             | Stage::RestartServers { nodes }
             | Stage::Secure { nodes, .. }
             | Stage::Logins { nodes, .. }
@@ -152,7 +127,7 @@ impl fmt::Display for Stage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stage::DynamicQuorum => f.write_str("make the quorum of controllers dynamic"),
-            Stage::Reload { nodes, .. } => write!(f, "reload kafka-node on {}", named(nodes)),
+            Stage::Reload { nodes, adjusts: None, .. } => write!(f, "reload kafka-node on {}", named(nodes)),
             Stage::AddVoter { node, .. } => write!(f, "give the controller of {node} a vote"),
             Stage::RemoveVoter { node, .. } => write!(f, "remove the vote of the controller of {node}"),
             Stage::Move { goal } if !goal.disks.is_empty() => f.write_str("even out the disks of each broker"),
@@ -165,7 +140,7 @@ impl fmt::Display for Stage {
                 let nodes: Vec<String> = jvms.iter().map(|(node, _)| node.clone()).collect();
                 write!(f, "restart {} on {}", roles.join(" and "), named(&nodes))
             }
-            Stage::Adjust { nodes, adjusts } => {
+            Stage::Reload { nodes, adjusts: Some(adjusts), .. } => {
                 let then = if *adjusts == Adjusts::First { ", and watch it" } else { "" };
                 write!(f, "change kafka on {} without a restart{then}", named(nodes))
             }

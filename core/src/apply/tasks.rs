@@ -93,6 +93,8 @@ pub enum Action {
     Adjust,
     /// Tries to delete them, because the broker will not start again.
     RemoveTemporary,
+    /// Makes the settings with which the broker runs those to which a later start goes back.
+    RecordSettings,
     RestartServers(Vec<String>),
     StopMember(Role),
     AwaitEmpty(BrokerId),
@@ -143,7 +145,7 @@ pub fn kept_directory(layout: &Layout, directories: &[(BrokerId, String)]) -> Re
 }
 
 fn has_reloaded(change: &Change) -> bool {
-    let first_reload = change.flow.stages.iter().position(|stage| matches!(stage, Stage::Reload { .. }));
+    let first_reload = change.flow.stages.iter().position(|stage| matches!(stage, Stage::Reload { adjusts: None, .. }));
     first_reload.is_none_or(|index| index < change.flow.done)
 }
 
@@ -194,7 +196,6 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
         // The change runs at this stage only after the operator has agreed.
         Stage::AwaitClients { .. } => Vec::new(),
         Stage::Reload { .. }
-        | Stage::Adjust { .. }
         | Stage::RestartServers { .. }
         | Stage::StopMember { .. }
         | Stage::Secure { .. }
@@ -205,7 +206,9 @@ fn for_cluster(change: &Change, stage: &Stage, roll: Option<&RollDoc>, goal: Goa
 
 fn own_part(stage: &Stage) -> Vec<Task> {
     let actions = match stage {
-        Stage::Reload { servers, .. } => vec![servers.clone().map(Action::ChooseMembers), Some(Action::Reload)],
+        Stage::Reload { servers, adjusts: None, .. } => {
+            vec![servers.clone().map(Action::ChooseMembers), Some(Action::Reload)]
+        }
         Stage::RestartServers { nodes } => vec![Some(Action::RestartServers(nodes.clone()))],
         Stage::StopMember { role, .. } => vec![Some(Action::StopMember(*role))],
         Stage::Remove { broker, controller, .. } => vec![
@@ -216,11 +219,19 @@ fn own_part(stage: &Stage) -> Vec<Task> {
             Some(Action::Stop),
         ],
         // The settings may kill the broker, so no other node should be about to go down.
-        Stage::Adjust { adjusts: Adjusts::First, .. } => {
-            let adjust = Task::Require(Action::Adjust);
-            return vec![Task::JudgeBroker, Task::Do(Action::AwaitNoLock), adjust, Task::WatchBroker, Task::FinishPart];
+        Stage::Reload { adjusts: Some(Adjusts::First), .. } => {
+            return vec![
+                Task::JudgeBroker,
+                Task::Do(Action::AwaitNoLock),
+                Task::Require(Action::Adjust),
+                Task::WatchBroker,
+                Task::Do(Action::RecordSettings),
+                Task::FinishPart,
+            ];
         }
-        Stage::Adjust { adjusts: Adjusts::Others, .. } => return vec![Task::Require(Action::Adjust), Task::FinishPart],
+        Stage::Reload { adjusts: Some(Adjusts::Others), .. } => {
+            return vec![Task::Require(Action::Adjust), Task::Do(Action::RecordSettings), Task::FinishPart];
+        }
         Stage::Secure { phase, .. } => {
             return vec![Task::Require(Action::ChoosePhase(*phase)), Task::Do(Action::Reload), Task::FinishPart];
         }

@@ -22,6 +22,8 @@ pub enum KafkaFault {
     MissesFeatures,
     /// KAFKA-13772. After a change of the number of fetchers, a partition can be with another thread than Kafka assumes.
     MisplacesFetchers,
+    /// KAFKA-19427. A broker allocates a whole `message.max.bytes` for each partition of the offsets that it leads.
+    AllocatesWholeMessages,
 }
 
 /// The first release with a fault, and the first one without it.
@@ -39,6 +41,7 @@ impl KafkaFault {
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
             KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
             KafkaFault::MisplacesFetchers => &[(ALWAYS, &[3, 3])],
+            KafkaFault::AllocatesWholeMessages => &[(&[4, 0], &[4, 0, 1])],
         }
     }
 

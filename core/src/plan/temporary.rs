@@ -1,14 +1,15 @@
 //! Temporary settings: values of the file that `kafka-node apply` stores for one running broker, so that it needs no
 //! restart. This file says which edits may take that way, and which requests lead there and back.
 //!
-//! Each such value has a mark in its own text (`model::settings::temporary_text`). So no record has to survive for
-//! kafka-node to tell it from a value of the operator.
+//! Each such value has a mark in its own text (`model::settings::temporary_text`), which tells it from a value of the
+//! operator. `kafka-configs.sh` before Kafka 4 strips that mark at each change of the broker, so the node also keeps a
+//! [`Note`] of the numbers.
 //!
 //! # Invariants
-//! - No key here can delete records, and a limit never falls.
+//! - No key here can delete records, and no value falls before it is deleted.
 //! - No request names a key whose stored value is the operator's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::model::settings::{Levels, Settings, temporary_text};
@@ -17,10 +18,8 @@ use crate::model::{KafkaFault, Role};
 use super::deletion::is_retention;
 use super::log_times::is_log_default;
 
-/// A stored value also applies while a broker starts, and only a running broker can delete it. So it must stay too
-/// close to the file of the last start to prevent the next one.
-const MOST_THREAD_FACTOR: i64 = 4;
 const FETCHERS: &str = "num.replica.fetchers";
+const MESSAGE_SIZE: &str = "message.max.bytes";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -35,7 +34,7 @@ const KEYS: [(&str, Kind); 8] = [
     ("max.connection.creation.rate", Kind::Limit),
     ("max.connections", Kind::Limit),
     ("max.connections.per.ip", Kind::Limit),
-    ("message.max.bytes", Kind::Limit),
+    (MESSAGE_SIZE, Kind::Limit),
     ("num.io.threads", Kind::Threads),
     ("num.network.threads", Kind::Threads),
     (FETCHERS, Kind::Threads),
@@ -46,6 +45,9 @@ pub type Targets = BTreeMap<&'static str, Option<i64>>;
 
 /// The values of one request; `None` deletes a key.
 pub type Request = BTreeMap<&'static str, Option<String>>;
+
+/// The keys and numbers that the node has stored for its broker, or is about to.
+pub type Note = BTreeSet<(String, i64)>;
 
 /// A running broker.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +69,8 @@ pub enum NeedsRestart {
     Removed,
     NoNumber,
     Lowered,
-    LargeStep,
+    /// Beyond this multiple of the value at the start.
+    LargeStep(i64),
     /// The operator has stored this key.
     Stored(String),
     /// With KRaft, a starting broker ignores all stored settings if a stored thread count is not within a factor of two
@@ -128,14 +131,22 @@ fn target(key: &str, written: Option<&str>, broker: Broker<'_>) -> Result<(&'sta
         None if levels.file.contains_key(key) => return Err(NeedsRestart::Removed),
         None => at_start,
     };
-    match kind {
-        Kind::Limit if value < levels.temporary.get(key).copied().unwrap_or(at_start) => Err(NeedsRestart::Lowered),
-        Kind::Threads if value > at_start * MOST_THREAD_FACTOR || value * MOST_THREAD_FACTOR < at_start => {
-            Err(NeedsRestart::LargeStep)
-        }
-        Kind::Limit | Kind::Threads if written == levels.file.get(key).map(String::as_str) => Ok((key, None)),
-        Kind::Limit | Kind::Threads => Ok((key, Some(value))),
+    let factor = most_thread_factor(broker.quorum);
+    if value < levels.temporary.get(key).copied().unwrap_or(at_start) {
+        Err(NeedsRestart::Lowered)
+    } else if kind == Kind::Threads && value > at_start * factor {
+        Err(NeedsRestart::LargeStep(factor))
+    } else if written == levels.file.get(key).map(String::as_str) {
+        Ok((key, None))
+    } else {
+        Ok((key, Some(value)))
     }
+}
+
+/// A stored value also applies while a broker starts, and only a running broker can delete it. So it must stay close to
+/// the file of the last start. With KRaft, a starting broker checks it like a request, and else ignores all stored settings.
+fn most_thread_factor(quorum: Role) -> i64 {
+    if quorum == Role::Controller { 2 } else { 4 }
 }
 
 fn plain_number(text: &str) -> Option<i64> {
@@ -151,6 +162,10 @@ fn check_release(key: &str, release: &str) -> Result<(), NeedsRestart> {
     if key == FETCHERS && KafkaFault::MisplacesFetchers.is_in(release) {
         return Err(NeedsRestart::Fault("stop replicating a partition (KAFKA-13772)"));
     }
+    // The stored value would survive the way back to the former settings.
+    if key == MESSAGE_SIZE && KafkaFault::AllocatesWholeMessages.is_in(release) {
+        return Err(NeedsRestart::Fault("run out of memory at each start (KAFKA-19427)"));
+    }
     Ok(())
 }
 
@@ -160,11 +175,38 @@ fn check_stored(key: &str, kind: Kind, broker: Broker<'_>) -> Result<(), NeedsRe
     if let Some(name) = stored().find(|name| *name == key || of_listener(name)) {
         return Err(NeedsRestart::Stored(name.clone()));
     }
-    match stored().find(|name| is_retention(name) || name.starts_with("listener")) {
+    match stored().find(|name| must_not_lapse(name, broker.levels)) {
         Some(name) if kind == Kind::Threads && broker.quorum == Role::Controller => {
             Err(NeedsRestart::Endangers(name.clone()))
         }
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Whether it does harm if a broker ignores this stored key for some seconds.
+fn must_not_lapse(key: &str, levels: &Levels) -> bool {
+    match key {
+        // Kafka 4 always has a default for the cluster.
+        "min.insync.replicas" => levels.broker.contains_key(key),
+        "cordoned.log.dirs" => levels.broker.get(key).is_some_and(|list| !list.trim().is_empty()),
+        "unclean.leader.election.enable" => true,
+        _ => is_retention(key) || key.starts_with("listener"),
+    }
+}
+
+/// What to note while the broker has these `levels`, and may be on its way to `targets`.
+pub fn note(levels: &Levels, targets: &Targets) -> Note {
+    let asked = targets.iter().filter_map(|(key, value)| Some(((*key).to_owned(), (*value)?)));
+    levels.temporary.clone().into_iter().chain(asked).collect()
+}
+
+/// Counts a stored value without the mark as temporary if it is in the `note`.
+pub fn claim_noted(levels: &mut Levels, note: &Note) {
+    for (key, value) in note {
+        if is_listed(key) && levels.broker.get(key) == Some(&value.to_string()) {
+            levels.broker.remove(key);
+            levels.temporary.insert(key.clone(), *value);
+        }
     }
 }
 
@@ -209,9 +251,9 @@ impl fmt::Display for NeedsRestart {
             NeedsRestart::AfterRollback => f.write_str("the broker has gone back to its former settings"),
             NeedsRestart::Removed => f.write_str("its line was removed"),
             NeedsRestart::NoNumber => f.write_str("its value is not a plain number"),
-            NeedsRestart::Lowered => f.write_str("a lower limit could lock kafka-node out"),
-            NeedsRestart::LargeStep => {
-                write!(f, "it changes by more than a factor of {MOST_THREAD_FACTOR} since the broker's start")
+            NeedsRestart::Lowered => f.write_str("a lower value could cut connections or lock kafka-node out"),
+            NeedsRestart::LargeStep(factor) => {
+                write!(f, "it is more than {factor} times the value with which the broker has started")
             }
             NeedsRestart::Stored(key) => write!(f, "the cluster has a dynamic setting {key}"),
             NeedsRestart::Endangers(key) => {

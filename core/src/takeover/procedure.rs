@@ -65,12 +65,15 @@ pub enum Effect {
     WithdrawLock,
     /// Stores how the old services run.
     WriteRecord(Vec<OldService>),
+    /// Tries to delete the broker's temporary settings while it still admits kafka-node. A failure does not count.
+    RemoveTemporary,
     Step(Box<Step>),
     /// Stores that the dependents run again, so that a later way back starts none that an operator has stopped.
     UpdateRecord(Vec<OldService>),
     /// Waits until kafka-node reports that the node is in sync, or its unit has failed.
     AwaitKafkaNode,
-    /// Waits until the cluster shows that the old services are in sync. Then deletes the broker's temporary settings.
+    /// Waits until the cluster shows that the old services are in sync. Then deletes the broker's temporary settings,
+    /// unless [`Effect::RemoveTemporary`] has.
     AwaitOld,
     ReleaseLock,
     DeleteRecord,
@@ -159,7 +162,8 @@ impl Takeover {
             true => way_back.clone(),
             false => with_steps(steps, update.into_iter().chain([Effect::AwaitKafkaNode])),
         };
-        let effects = begin.chain(switch).collect();
+        let removal = (back && is_up).then_some(Effect::RemoveTemporary);
+        let effects = begin.chain(removal).chain(switch).collect();
         Ok(Takeover { needs_check: !back && all_run, effects, way_back })
     }
 
@@ -256,7 +260,7 @@ impl fmt::Display for Problem {
                 "this node may still have the maintenance lock, because releasing it failed ({error}); to check: kafka-node lock show; \
                  to release the lock: kafka-node lock release --holder NAME --because TEXT"
             ),
-            (Failure::Error(error), Effect::Step(_) | Effect::UpdateRecord(_) | Effect::AwaitKafkaNode | Effect::AwaitOld) => write!(
+            (Failure::Error(error), Effect::RemoveTemporary | Effect::Step(_) | Effect::UpdateRecord(_) | Effect::AwaitKafkaNode | Effect::AwaitOld) => write!(
                 f,
                 "a step failed, so the later steps were not run: {error}\n  help: fix the cause, then complete the takeover: kafka-node takeover; or return to the old services: kafka-node takeover --back"
             ),

@@ -250,6 +250,7 @@ impl Site for Command {
                 it.world.record = true;
                 it.world.app_recorded = old.iter().flat_map(|it| &it.ties).any(|ties| !ties.stopped.is_empty());
             }),
+            Effect::RemoveTemporary => Ok(()),
             Effect::Step(step) => step.perform(self).map_err(Failure::Error),
             Effect::AwaitKafkaNode if self.unit_failed => self.attempt(&[CTRL_C], |_| {}).and(Err(Failure::UnitFailed)),
             Effect::AwaitKafkaNode => self.await_side(NEW),
@@ -435,6 +436,8 @@ fn a_wrong_order_is_found_out() {
         let is_harmless = |at: &usize| {
             // A repeated command may have fewer effects.
             let swap = |side: usize, edited: &mut Vec<Effect>| {
+                // The model has no settings.
+                edited.retain(|effect| *effect != Effect::RemoveTemporary);
                 if side == of && edited.len() == effects.len() {
                     edited.swap(*at, at + 1);
                 }
@@ -553,4 +556,21 @@ fn the_deeds_are_shown_as_one_would_type_them() {
              kafka-node-reload.path kafka-node-sweep.service",
         ]
     );
+}
+
+#[test]
+fn the_way_back_deletes_temporary_settings_before_its_first_step_if_the_node_is_up() {
+    let effects = |supervised| {
+        let facts = Facts {
+            recorded: units(&[]),
+            running: Vec::new(),
+            disabled: Vec::new(),
+            idle: Vec::new(),
+            supervised,
+            user: "kafka".to_owned(),
+        };
+        Takeover::new(&facts, true).unwrap().effects
+    };
+    assert!(matches!(effects(true)[..], [Effect::LockWhenSafe, Effect::WriteRecord(_), Effect::RemoveTemporary, ..]));
+    assert!(!effects(false).contains(&Effect::RemoveTemporary));
 }

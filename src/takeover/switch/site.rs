@@ -51,13 +51,15 @@ pub(crate) struct Node<'a, O> {
     operator: O,
     runtime: Runtime,
     may_have_acquired_lock: bool,
+    may_have_temporary_settings: bool,
 }
 
 impl<'a, O: Operator> Node<'a, O> {
     pub(crate) fn new(config: &'a Config, operator: O) -> Result<Node<'a, O>, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("cannot create the event loop: {error}"))?;
-        Ok(Node { config, operator, runtime, may_have_acquired_lock: false })
+        let may_have_temporary_settings = config.this_node().roles.kafka;
+        Ok(Node { config, operator, runtime, may_have_acquired_lock: false, may_have_temporary_settings })
     }
 
     /// Runs `work` until it is done or a signal arrives.
@@ -98,6 +100,7 @@ impl<O: Operator> Site for Node<'_, O> {
 
     fn execute(&mut self, effect: &Effect) -> Result<(), Failure> {
         let config = self.config;
+        let may_have_temporary_settings = self.may_have_temporary_settings;
         match effect {
             Effect::LockWhenSafe => {
                 self.lock(async |store, permission, operator| lock_when_safe(config, store, permission, operator).await)
@@ -109,12 +112,17 @@ impl<O: Operator> Site for Node<'_, O> {
             Effect::WriteRecord(old) | Effect::UpdateRecord(old) => {
                 write_record(&config.paths.state_dir, old).map_err(Failure::Error)
             }
+            Effect::RemoveTemporary => {
+                self.may_have_temporary_settings =
+                    may_have_temporary_settings && self.runtime.block_on(temporary::remove_all(config)).is_err();
+                Ok(())
+            }
             Effect::Step(step) => step.perform(&mut Machine::of(config)).map_err(Failure::Error),
             Effect::AwaitKafkaNode => self.wait(async |_, operator| await_kafka_node(config, operator).await),
             Effect::AwaitOld => self.wait(async |_, operator| {
                 await_old(config, operator).await;
                 // The old broker may not admit kafka-node, which must not keep the lock from its release.
-                if config.this_node().roles.kafka
+                if may_have_temporary_settings
                     && let Err(error) = temporary::remove_all(&config.without_loopback_login()).await
                 {
                     operator.progress(&format!(

@@ -122,6 +122,8 @@ impl Site for Link {
                 if outcome.reloads { Round::Continues } else { Round::Done }
             }),
             Action::Adjust => self.effect(|world| Ok(world.adjust(node))).await,
+            // The model has no record of the former settings.
+            Action::RecordSettings => local(&mut |_| Round::Done),
             Action::RemoveTemporary => local(&mut |world| {
                 world.machines[node].temporary = None;
                 Round::Done

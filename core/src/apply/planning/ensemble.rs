@@ -51,7 +51,7 @@ impl<'a> Planner<'a> {
     fn restart_servers(&mut self, servers: &[&'a Node], changed: Option<&'a Node>, reason: &str) -> Vec<String> {
         let answering = self.known.reports.iter().map(|report| report.node.clone());
         let remaining = answering.filter(|node| !self.was_removed(node)).collect();
-        self.add(Stage::Reload { nodes: remaining, servers: Some(names(servers)) }, reason);
+        self.add(Stage::Reload { nodes: remaining, servers: Some(names(servers)), adjusts: None }, reason);
 
         // A server that is removed restarts with the others, so that none keeps the old members.
         let removed = changed.filter(|node| !servers.contains(node));

@@ -100,7 +100,7 @@ impl<'a> Planner<'a> {
     /// A dead voter of a dynamic quorum without an entry prevents only the stages that need the quorum's consent.
     pub(super) fn check_unlisted_voters(&mut self) {
         let Some(quorum) = &self.known.quorum else { return };
-        let is_harmless = |stage: &Stage| matches!(stage, Stage::Reload { .. } | Stage::Move { .. });
+        let is_harmless = |stage: &Stage| matches!(stage, Stage::Reload { adjusts: None, .. } | Stage::Move { .. });
         let are_all_harmless = self.planned.stages.iter().all(|(stage, _)| is_harmless(stage));
         for id in quorum.voters.iter().map(|voter| voter.id) {
             if self.member_with(|node| node.controller == id).is_some() {

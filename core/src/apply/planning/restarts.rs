@@ -43,22 +43,34 @@ impl Planner<'_> {
 
     /// Returns the nodes whose broker gets its settings without a restart.
     fn adjust_brokers(&mut self) -> Vec<String> {
-        let mut nodes = Vec::new();
-        let mut reasons = Vec::new();
+        let mut tried = Vec::new();
+        let mut firsts = Vec::new();
+        let mut others = Vec::new();
         for node in self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves) {
             let Some(report) = self.report(node).filter(|report| report.needs_no_restart) else { continue };
             let Some(restart) = report.restarts.iter().find(|it| it.role == Role::Kafka) else { continue };
-            nodes.push(report.node.clone());
-            reasons.push(format!("{} kafka: {}", node.name, restart.reasons.join("; ")));
+            let part = (report.node.clone(), format!("{} kafka: {}", node.name, restart.reasons.join("; ")));
+            let value = |key: &String| node.properties.iter().find(|it| it.key == *key).map(|it| it.value.clone());
+            let edit = Vec::from_iter(restart.keys.iter().flatten().map(|key| (key.clone(), value(key))));
+            // A broker that was watched with other values proves nothing about these.
+            if tried.contains(&edit) {
+                others.push(part);
+            } else {
+                tried.push(edit);
+                firsts.push(part);
+            }
         }
-        let Some((first, others)) = nodes.split_first() else { return nodes };
-        if self.pauses {
+        if self.pauses && !firsts.is_empty() {
             self.planned.notes.push("a restart changes each setting, because of --pause-after-first".to_owned());
             return Vec::new();
         }
-        self.add(Stage::Adjust { nodes: vec![first.clone()], adjusts: Adjusts::First }, reasons.remove(0));
+        let nodes = Vec::from_iter(firsts.iter().chain(&others).map(|(node, _)| node.clone()));
+        for (node, reason) in firsts {
+            self.add(Stage::Reload { nodes: vec![node], servers: None, adjusts: Some(Adjusts::First) }, reason);
+        }
         if !others.is_empty() {
-            self.add(Stage::Adjust { nodes: others.to_vec(), adjusts: Adjusts::Others }, reasons.join("\n"));
+            let (nodes, reasons): (Vec<String>, Vec<String>) = others.into_iter().unzip();
+            self.add(Stage::Reload { nodes, servers: None, adjusts: Some(Adjusts::Others) }, reasons.join("\n"));
         }
         nodes
     }

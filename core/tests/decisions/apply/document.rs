@@ -84,7 +84,7 @@ fn a_node_has_the_question_as_its_task_until_it_has_answered() {
 
 #[test]
 fn each_node_reloads_itself_and_the_last_one_completes_the_stage() {
-    let mut change = change(&[Stage::Reload { nodes: names(&["n2", "n4"]), servers: None }, drain()]);
+    let mut change = change(&[Stage::Reload { nodes: names(&["n2", "n4"]), servers: None, adjusts: None }, drain()]);
     assert_eq!(waits(&change), [None, Some(0), None, Some(0)]);
     change.finish_part(&node("n4"), "");
     assert_eq!(waits(&change), [None, Some(0), None, None]);

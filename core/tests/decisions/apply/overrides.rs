@@ -3,7 +3,7 @@
 use kafka_node_core::apply::forgotten;
 use kafka_node_core::apply::overrides::{
     CHANGES_ACCESS, CHANGES_DURABILITY, DELETES_RECORDS, FORGETS_TIMES, OTHER_BROKERS, Override, RESTART_FIRST,
-    RETURNS_IF_DELETED, StoredSettings, find, unread,
+    RETURNS_IF_DELETED, StoredSettings, expose_leftovers, find, unread,
 };
 use kafka_node_core::config::Config;
 use kafka_node_core::model::BrokerId;
@@ -281,4 +281,22 @@ fn the_retention_of_one_node_is_never_stored_for_all() {
         options(&only(find(&read("n1", &text), &stored)))
             .ends_with("--entity-name 3 --add-config log.retention.ms=86400000")
     );
+}
+
+#[test]
+fn a_temporary_setting_is_named_only_if_it_overrides_the_line_with_which_its_broker_has_started() {
+    let named = |file: &str| {
+        let mut stored = stored("num.io.threads=8", "", "");
+        stored.brokers.get_mut(&BrokerId(2)).unwrap().temporary.insert("num.io.threads".to_owned(), 12);
+        let leftovers = expose_leftovers(&config(file), &mut stored);
+        let found = find(&config(file), &stored);
+        assert_eq!(leftovers, Vec::from_iter(found.iter().map(|it| (it.on.clone(), it.property.clone()))));
+        found
+    };
+    let it = only(named("num.io.threads=8"));
+    assert!(it.differs && it.nodes == ["n2"] && options(&it).ends_with("--delete-config num.io.threads"), "{it:?}");
+    // In effect, and a further edit that is pending.
+    for file in ["num.io.threads=12", "num.io.threads=16"] {
+        assert_eq!(named(file), [], "{file}");
+    }
 }

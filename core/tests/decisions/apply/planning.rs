@@ -169,8 +169,8 @@ impl Case {
 /// The stage with the details that its line for an operator lacks.
 fn show(stage: &Stage) -> String {
     match stage {
-        Stage::Reload { nodes, servers: None } => format!("reload {}", nodes.join(" ")),
-        Stage::Reload { nodes, servers: Some(servers) } => {
+        Stage::Reload { nodes, servers: None, adjusts: None } => format!("reload {}", nodes.join(" ")),
+        Stage::Reload { nodes, servers: Some(servers), .. } => {
             format!("reload {} with the servers {}", nodes.join(" "), servers.join(" "))
         }
         Stage::Restart { first: Some(first), .. } => format!("{stage}, {first} first"),

@@ -68,7 +68,7 @@ fn a_change_that_has_stopped_for_an_edit_is_planned_again() {
 
 #[test]
 fn a_new_change_first_ends_the_rolling_restart_of_the_one_that_it_replaces() {
-    let mut new = change(&[Stage::Reload { nodes: vec!["n1".to_owned()], servers: None }]);
+    let mut new = change(&[Stage::Reload { nodes: vec!["n1".to_owned()], servers: None, adjusts: None }]);
     new.flow.id = "c2".to_owned();
     let (old, n1) = (roll(stopped("it does not start")), NodeName::new("n1"));
     assert_eq!(new.duty(&n1, Some(&old)), Some((Duty::FollowOperator, 0)));
@@ -121,7 +121,7 @@ fn inherited_moves_are_cancelled_in_every_stage_that_does_not_continue_them() {
         let (duty, _) = change.duty(&NodeName::new("n1"), roll.as_ref()).expect("a duty");
         of_duty(&change, &duty, roll.as_ref(), &[])
     };
-    let reload = |node: &str| Stage::Reload { nodes: vec![node.to_owned()], servers: None };
+    let reload = |node: &str| Stage::Reload { nodes: vec![node.to_owned()], servers: None, adjusts: None };
     let (cancel, tend) = ([Task::Moves(Goal::default(), Mode::Abort), Task::Save], Task::Tend(Goal::default()));
     assert_eq!(tasks(restart(&[]), RollState::Running, Some(roll(RollState::Running))), cancel);
     assert_eq!(tasks(reload("n2"), RollState::Running, None), cancel);

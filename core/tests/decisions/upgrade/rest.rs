@@ -30,7 +30,8 @@ impl Stored {
     }
 
     fn begins_change(&self) -> bool {
-        let mut flow = Workflow::new(vec![Stage::Reload { nodes: vec!["n1".to_owned()], servers: None }]);
+        let mut flow =
+            Workflow::new(vec![Stage::Reload { nodes: vec!["n1".to_owned()], servers: None, adjusts: None }]);
         flow.start("c1", "ada", "");
         let (fingerprint, workers, moving, parts) = Default::default();
         let change = Change { flow, fingerprint, throttle: 1, workers, beat: 0, moving, rests: false, parts };

@@ -38,13 +38,17 @@ fn way(edit: &str, levels: &Levels, release: &str, quorum: Role) -> Result<Optio
 fn only_safe_edits_need_no_restart() {
     use NeedsRestart::*;
     let of_listener = "listener.name.a.max.connections";
+    let unclean = "unclean.leader.election.enable";
     for (edit, file, stored, wanted) in [
-        ("num.io.threads=32", "", "", Ok(Some(32))),
-        ("num.io.threads=2", "", "", Ok(Some(2))),
-        ("num.io.threads=33", "", "num.io.threads=+032", Err(LargeStep)),
-        ("num.io.threads=1", "", "", Err(LargeStep)),
-        ("num.io.threads=6", "num.io.threads=6", "num.io.threads=+012", Ok(None)),
-        ("num.io.threads", "", "num.io.threads=+012", Ok(None)),
+        ("num.io.threads=16", "", "", Ok(Some(16))),
+        ("num.io.threads=17", "", "num.io.threads=+016", Err(LargeStep(2))),
+        ("num.io.threads=7", "", "", Err(Lowered)),
+        ("num.io.threads=6", "num.io.threads=6", "num.io.threads=+012", Err(Lowered)),
+        ("num.io.threads", "", "num.io.threads=+012", Err(Lowered)),
+        ("num.io.threads=9", "", "min.insync.replicas=2", Err(Endangers("min.insync.replicas".into()))),
+        ("num.io.threads=9", "", "cordoned.log.dirs=/a", Err(Endangers("cordoned.log.dirs".into()))),
+        ("num.io.threads=9", "", "cordoned.log.dirs=", Ok(Some(9))),
+        ("num.io.threads=9", "", &format!("{unclean}=false"), Err(Endangers(unclean.into()))),
         ("num.io.threads", "num.io.threads=6", "", Err(Removed)),
         ("num.io.threads=016", "", "", Err(NoNumber)),
         ("num.io.threads=${env:N}", "", "", Err(NoNumber)),
@@ -64,6 +68,10 @@ fn only_safe_edits_need_no_restart() {
     let with_default = Levels { cluster: settings("num.io.threads=8"), ..levels("", "") };
     assert_eq!(way("num.io.threads=9", &with_default, "4.4.0", Role::Controller), Err(Stored(THREADS.into())));
     assert_eq!(way("num.io.threads=9", &levels("", "log.retention.ms=5"), "2.6.0", Role::ZooKeeper), Ok(Some(9)));
+    let of_kafka_4 = Levels { cluster: settings("min.insync.replicas=1"), ..levels("", "") };
+    assert_eq!(way("num.io.threads=9", &of_kafka_4, "4.4.0", Role::Controller), Ok(Some(9)));
+    assert_eq!(way("num.io.threads=32", &levels("", ""), "2.6.0", Role::ZooKeeper), Ok(Some(32)));
+    assert_eq!(way("num.io.threads=33", &levels("", ""), "2.6.0", Role::ZooKeeper), Err(LargeStep(4)));
     let all =
         settings("log.retention.bytes=1 log.segment.bytes=1 log.roll.ms=1 log.cleanup.policy=1 max.connections=1");
     assert_eq!(temporary::differing(&Settings::new(), &all), ["max.connections"]);
@@ -75,6 +83,7 @@ fn a_release_with_a_fault_keeps_the_restart() {
     let releases = ["", "2.6.0", "3.6.2", "3.8.0", "3.9.1"];
     assert_eq!(releases.map(|it| works("message.max.bytes=2000", it)), [false, false, false, false, true]);
     assert_eq!(releases.map(|it| works("num.replica.fetchers=2", it)), [false, false, true, true, true]);
+    assert_eq!(["4.0.0", "4.0.1"].map(|it| works("message.max.bytes=2000", it)), [false, true]);
 }
 
 /// The thread counts of all requests, to a broker that checks them as Kafka does.
@@ -113,6 +122,48 @@ fn no_request_names_a_value_of_the_operator() {
 }
 
 #[test]
+fn a_value_that_has_lost_its_mark_is_known_by_its_noted_number() {
+    let note = temporary::note(&levels("", "num.io.threads=+012"), &Targets::from([("max.connections", Some(70))]));
+    let claimed = |stored: &str| {
+        let mut found = levels("", stored);
+        temporary::claim_noted(&mut found, &note);
+        found
+    };
+    assert_eq!(claimed("num.io.threads=12 max.connections=70"), levels("", "num.io.threads=+012 max.connections=+070"));
+    let of_operator = "num.io.threads=70 background.threads=12";
+    assert_eq!(claimed(of_operator), levels("", of_operator));
+}
+
+#[test]
+fn each_set_of_differences_has_its_own_first_broker() {
+    let restart = |keys: &[&str]| {
+        let keys = Some(keys.iter().map(ToString::to_string).collect());
+        Restart { role: Role::Kafka, reasons: vec!["edited".to_owned()], keys }
+    };
+    let case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BROKER], 3).all(|report| {
+        let keys = ["max.connections", "num.network.threads"];
+        report.restarts = vec![restart(if report.node == "n1" { &keys[..1] } else { &keys[..] })];
+        report.needs_no_restart = true;
+    });
+    let planned = plan(&case.config, &case.request, &case.known).unwrap();
+    let stages = Vec::from_iter(planned.stages.iter().map(|(stage, _)| stage.clone()));
+    assert_eq!(
+        Vec::from_iter(stages.iter().map(Stage::to_string)),
+        [
+            "change kafka on n1 without a restart, and watch it",
+            "change kafka on n2 without a restart, and watch it",
+            "change kafka on n3, n4 without a restart"
+        ]
+    );
+
+    // The second watch does not inherit the run of the first broker.
+    let mut begun = change(&stages);
+    begun.parts.watched = Some(Watched { run: "a".to_owned(), was_in_sync: true });
+    begun.finish_part(&kafka_node_core::model::NodeName::new("n1"), "");
+    assert_eq!((begun.flow.done, begun.parts.watched), (1, None));
+}
+
+#[test]
 fn the_first_broker_goes_alone_and_a_planned_pause_keeps_the_restarts() {
     let restart = Restart { role: Role::Kafka, reasons: vec!["num.io.threads: 8 -> 9".to_owned()], keys: None };
     let mut case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BROKER], 3)
@@ -130,7 +181,7 @@ fn the_first_broker_goes_alone_and_a_planned_pause_keeps_the_restarts() {
 
 #[test]
 fn only_an_unfinished_change_needs_the_new_format() {
-    let adjust = Stage::Adjust { nodes: vec!["n1".to_owned()], adjusts: Adjusts::First };
+    let adjust = Stage::Reload { nodes: vec!["n1".to_owned()], servers: None, adjusts: Some(Adjusts::First) };
     let mut doc = ApplyDoc { change: Some(change(&[adjust])), ..ApplyDoc::default() };
     for format in [4, 1] {
         let text = doc.render();

@@ -71,6 +71,12 @@ mod variants {
             said
         }
 
+        fn alter(&self, n: usize, change: &str) {
+            let bed = &self.tour.bed;
+            let options = format!("--alter --entity-type brokers --entity-name {n} {change}");
+            pastes::run(bed, &format!("kafka-configs.sh {} {options}", pastes::connection(bed)));
+        }
+
         fn stored(&self) -> String {
             let bed = &self.tour.bed;
             pastes::run(bed, &format!("kafka-configs.sh {} --describe --entity-type brokers", pastes::connection(bed)))
@@ -90,33 +96,47 @@ mod variants {
         let first = Edit { threads: 4, connections: 100, bytes: size(1_000_000) };
         story.write(first, "0s");
         let said = story.apply("the change is done");
-        assert!(said.contains("a restart changes max.connections.per.ip") && said.contains("a lower limit"), "{said}");
+        assert!(said.contains("a restart changes max.connections.per.ip") && said.contains("a lower value"), "{said}");
         story.other_threads = [1, 2].map(|n| {
             let status = story.tour.bed.until(n, "ready", START, ready);
             threads_of(pid_of(&status, "kafka").expect("a broker")) - first.io_threads(n)
         });
 
-        // The threads need two steps.
-        let second = Edit { threads: 16, connections: 120, bytes: size(2_000_000) };
+        // With ZooKeeper the threads need two steps.
+        let most_threads = if release == KAFKA_2_6 { 16 } else { 8 };
+        let second = Edit { threads: most_threads, connections: 120, bytes: size(2_000_000) };
         let before = brokers(&story.tour.bed);
         story.write(second, "0s");
         story.apply("change kafka on kafkanode2 without a restart");
         [1, 2].into_iter().for_each(|n| story.expect(n, second, "apply"));
-        story.tour.run("plan --diff", "num.io.threads: 16");
+        story.tour.run("plan --diff", &format!("num.io.threads: {most_threads}"));
         story.apply("nothing to do");
         let has_pending = || say(&story.tour.bed, 1, &["status", "--cluster"]).1.contains("needs a restart");
         story.tour.bed.until(1, "without a pending restart", START, |_| !has_pending());
         story.tour.census("settings without a restart");
+        assert_eq!(brokers(&story.tour.bed), before);
+        for n in [1, 2] {
+            let record = fs::read(story.tour.bed.node_dir(n).join("state/kafka.ready")).expect("a record");
+            let record: serde_json::Value = serde_json::from_slice(&record).expect("JSON");
+            assert!(record["texts"].to_string().contains("per.ip' = 120"), "a later start would go back to {record}");
+        }
+
+        // The tool of Kafka 3 writes all settings of the broker again, without the mark.
+        story.alter(2, "--add-config log.cleaner.backoff.ms=15001");
+        story.alter(2, "--delete-config log.cleaner.backoff.ms");
+        story.apply("nothing to do");
 
         // An edit that goes back is a difference, although the broker has started with that value.
         let back = Edit { threads: first.threads, ..second };
         story.write(back, "0s");
-        story.apply("num.io.threads: 16 -> 4");
+        let said = story.apply(&format!("num.io.threads: {most_threads} -> 4"));
+        assert!(said.contains("a lower value") && !said.contains("without a restart"), "{said}");
         [1, 2].into_iter().for_each(|n| story.expect(n, back, "the way back"));
-        assert_eq!(brokers(&story.tour.bed), before);
+        let stored = story.stored();
+        assert!(!stored.contains("num.io.threads=") && !stored.contains("max.connections.per.ip="), "{stored}");
 
         // All nodes die while the first broker is watched, and start with a file that is far from its stored values.
-        let third = Edit { threads: 16, connections: 130, ..second };
+        let third = Edit { connections: 130, ..second };
         story.write(third, "5m");
         story.tour.run("apply --yes --detach", "without a restart");
         story.expect(1, third, "the first step");
@@ -137,8 +157,7 @@ mod variants {
         story.apply("nothing to do");
 
         // A value of the operator keeps the restart, and stays.
-        let for_first = "--alter --entity-type brokers --entity-name 1 --add-config num.io.threads=5";
-        pastes::run(&story.tour.bed, &format!("kafka-configs.sh {} {for_first}", pastes::connection(&story.tour.bed)));
+        story.alter(1, "--add-config num.io.threads=5");
         story.tour.bed.until_printed(1, "check", "dynamic setting of 5");
         story.write(Edit { threads: 5, ..last }, "0s");
         let said = story.apply("has a dynamic setting num.io.threads");
