@@ -12,6 +12,7 @@ use crate::apply::answer;
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::preconditions::questions::ask_directly;
+use crate::cluster::safety::batches::{self, Batches, Together};
 use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
@@ -109,7 +110,7 @@ impl Site for RealSite<'_> {
         temporary::broker_seen(self.config)
     }
 
-    async fn order(&mut self, nodes: &[NodeName], first: Option<&str>) -> Vec<NodeName> {
+    async fn order(&mut self, nodes: &[NodeName], first: Option<&str>, together: &Together) -> Batches {
         let view = read_snapshot(self.config, CLUSTER_TIMEOUT).await;
         let mut order: Vec<NodeName> = order(&view, nodes).into_iter().map(|(node, _)| node).collect();
         if let Some(first) = first {
@@ -117,7 +118,7 @@ impl Site for RealSite<'_> {
             let leader = view.members.iter().find(|member| member.state.role() == Some(QuorumRole::Leader));
             order.sort_by_key(|node| (node.as_str() != first, leader.is_some_and(|leader| leader.node == *node)));
         }
-        order
+        batches::plan(self.config, &view, &order, together)
     }
 
     async fn act(

@@ -46,6 +46,7 @@ use super::key::{also_unproven, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
+use super::together::TogetherArgs;
 
 /// A node deletes the temporary settings of its broker within this time after a start.
 const LEFTOVERS_LAST: Duration = Duration::from_secs(10);
@@ -76,6 +77,8 @@ pub(super) struct ApplyArgs {
     /// Wait for apply resume after the first node has restarted
     #[arg(long)]
     pause_after_first: bool,
+    #[command(flatten)]
+    together: TogetherArgs,
     /// Move no replicas to new brokers, in later runs too
     #[arg(long)]
     leave_empty: bool,
@@ -329,7 +332,7 @@ async fn begin(
                 read_overridden(config).await.without_leftovers()
             };
         }
-        let (planned, before) = match comparison {
+        let (mut planned, before) = match comparison {
             Comparison::Planned(planned, before) => (planned, before),
             Comparison::NotSetUp => {
                 idle = first.without_agreement();
@@ -356,6 +359,11 @@ async fn begin(
                 break (Planned { stages, notes, ..Planned::default() }, Some((change.flow.id, Some(state))));
             }
         };
+        if let Some(brokers) = planned.stages.iter().map(|(stage, _)| stage.brokers_for_batches()).max_by_key(Vec::len)
+        {
+            planned.together = args.together.most();
+            planned.notes.extend(args.together.preview(config, brokers).await);
+        }
         let refuses_losses = args.reversible || (start.yes && !start.dry_run);
         // Without a stage no JVM gets the files.
         let losses = if planned.stages.is_empty() { &[][..] } else { &planned.irreversible };

@@ -119,6 +119,7 @@ pub(super) fn help(denial: &Denial) -> &'static str {
             "wait until that node is healthy; if it takes long, run on that node: kafka-node why"
         }
         Denial::Settling { .. } => "wait until the cluster has been healthy for the time in [reboot] settle",
+        Denial::BatchSplit { .. } => "wait until that node is done: kafka-node roll status",
         Denial::Leaving => "wait until this stop or reboot is complete; to see its progress: kafka-node status",
         Denial::LockTaken { .. } => {
             "wait until that node is healthy; if its machine is dead, release its lock: kafka-node lock release --holder NAME --because TEXT"

@@ -8,10 +8,10 @@ use crate::apply::{self, document::ApplyDoc};
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::safety::election::elect_preferred;
-use crate::cluster::safety::permission::check_safety_by;
+use crate::cluster::safety::permission::check_safety_for;
 use crate::cluster::safety::snapshot::absence::check_absence;
 use crate::cluster::safety::snapshot::check_failover;
-use crate::cluster::safety::verdict::{SafetyPolicy, outcome_from_json};
+use crate::cluster::safety::verdict::outcome_from_json;
 use crate::cluster::store::Store;
 use crate::cluster::store::topic::Topic;
 use crate::config::Config;
@@ -74,11 +74,10 @@ pub(super) fn write_back() -> Exit {
 async fn answer(config: &Config, request: Request) -> Reply {
     let (store, limit) = (Store::of(config), request.limit());
     let reply = match request {
-        Request::Safety { powers_off, is_step, .. } => {
+        Request::Safety { departure, .. } => {
             let me = NodeIdentity::here(config, String::new()).ok();
-            let policy = SafetyPolicy { is_step, ..SafetyPolicy::of(config, powers_off) };
             let verdict =
-                check_safety_by(&policy, config, &store, me.as_ref(), limit).await.json(&config.this_node().name);
+                check_safety_for(&departure, config, &store, me.as_ref(), limit).await.json(&config.this_node().name);
             // The parser shortens the texts and replaces control characters: other machines wrote parts of them.
             outcome_from_json(verdict.as_bytes()).map(Reply::Safety).map_err(|error| error.to_string())
         }

@@ -47,6 +47,7 @@ mod support;
 mod sweep;
 mod takeover;
 mod timeline;
+mod together;
 mod trial;
 mod upgrade;
 mod verify;
@@ -369,7 +370,7 @@ Exit codes:
     Reboot(reboot::RebootArgs),
     /// Show, release or repair the maintenance lock
     ///
-    /// The lock limits reboots and rolling restarts to one node at a time.
+    /// The lock limits reboots and rolling restarts to one node at a time, or to one batch of --together.
     #[command(after_help = "\
 Exit codes:
   0   shown, released or reset

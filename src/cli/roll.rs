@@ -12,7 +12,8 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
 use crate::cluster::documents::workflow::plan_pause;
 use crate::cluster::preconditions::questions::ask_directly;
-use crate::cluster::safety::roll_order::order;
+use crate::cluster::safety::batches::{self, Batches, Together};
+use crate::cluster::safety::roll_order::{HEALTHY, order};
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
@@ -30,6 +31,7 @@ use super::display::progress::{End, Screen, online};
 use super::irreversible::{self, Consent};
 use super::key::{also_unproven, require_key};
 use super::reset::{ResetArgs, reset};
+use super::together::TogetherArgs;
 
 /// Arguments of `kafka-node roll`.
 #[derive(Clone, Debug, Args)]
@@ -91,6 +93,8 @@ struct BeginArgs {
     /// Wait for roll resume after the first node
     #[arg(long)]
     pause_after_first: bool,
+    #[command(flatten)]
+    together: TogetherArgs,
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
@@ -130,14 +134,10 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     let names: Vec<NodeName> =
         config.nodes.iter().map(|node| node.name.clone()).filter(|name| !view.left.contains(name)).collect();
     let order = order(&view, &names);
-    let places = order.iter().enumerate().map(|(at, (node, why))| format!("{:>2}. {node}: {why}\n", at + 1));
-    print(&format!(
-        "roll {verb}, {} nodes, one at a time:\n{}on each node, when it is safe for the cluster, {}; \
-         each node waits until the previous one is healthy again",
-        order.len(),
-        places.collect::<String>(),
-        describe_verb(verb)
-    ));
+    let nodes = Vec::from_iter(order.iter().map(|(node, _)| node.clone()));
+    let brokers = Vec::from_iter(nodes.iter().filter(|node| config.has_broker_on(node.as_str())).cloned());
+    let batches = batches::plan(config, &view, &nodes, &Together { most: args.together.most().unwrap_or(1), brokers });
+    print(&describe(verb, &order, &batches));
     let mut pause_after_first = None;
     if args.pause_after_first {
         let pause = plan_pause(WorkCommand::Roll, &[order.len()]);
@@ -181,16 +181,17 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
         return Exit::Yes;
     }
     // Without a terminal it does not ask: a script need not give --yes.
+    let pace = if batches.batches.len() < nodes.len() { "in these turns" } else { "one after the other" };
     if verb == RollVerb::Reboot
         && !args.yes
         && is_interactive()
-        && let Err(exit) = confirm("Reboot all these machines, one after the other?", "nothing was changed")
+        && let Err(exit) = confirm(&format!("Reboot all these machines, {pace}?"), "nothing was changed")
     {
         return exit;
     }
     let id = new_id();
-    let order = order.into_iter().map(|(node, _)| node).collect();
-    let roll = RollDoc::plan(&id, verb, &user_and_node(config), args.because.trim(), &now(), order);
+    let roll = RollDoc::plan(&id, verb, &user_and_node(config), args.because.trim(), &now(), batches.order());
+    let roll = roll.in_batches(&batches.batches);
     let roll = RollDoc { examined, pause_after_first, ..roll }.pausing_after_broker(|node| config.has_broker_on(node));
     if let Err(error) = store.begin_roll(roll, REQUEST_TIMEOUT).await {
         // The reply may have been lost, although ZooKeeper has stored the plan.
@@ -239,6 +240,34 @@ async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
             upgrade.to
         )
     })
+}
+
+/// The plan. `order` has the reason for the place of each node.
+fn describe(verb: RollVerb, order: &[(NodeName, String)], Batches { batches, notes }: &Batches) -> String {
+    let is_single = batches.len() == order.len();
+    let turn = |(batch, number): (&Vec<NodeName>, usize)| {
+        // The order within a batch is that of `order`, so its last node explains a late turn.
+        let why = order.iter().find(|(node, _)| Some(node) == batch.last()).map_or("", |(_, why)| why.as_str());
+        let names = Vec::from_iter(batch.iter().map(NodeName::as_str)).join(" + ");
+        match &batch[..] {
+            [.., _, last] if why != HEALTHY => {
+                format!("{number:>2}. {names}: they share no partition; {last} goes {why}\n")
+            }
+            [_, _, ..] => format!("{number:>2}. {names}: they share no partition\n"),
+            _ if !is_single && why == HEALTHY => format!("{number:>2}. {names}: alone\n"),
+            _ => format!("{number:>2}. {names}: {why}\n"),
+        }
+    };
+    let pace = if is_single { "one at a time".to_owned() } else { format!("in {} turns", batches.len()) };
+    let previous = if is_single { "the previous one is" } else { "those of the previous turn are" };
+    format!(
+        "roll {verb}, {} nodes, {pace}:\n{}on each node, when it is safe for the cluster, {}; each node waits until \
+         {previous} healthy again{}",
+        order.len(),
+        String::from_iter(batches.iter().zip(1..).map(turn)),
+        describe_verb(verb),
+        String::from_iter(notes.iter().map(|note| format!("\nnote: {note}")))
+    )
 }
 
 fn describe_verb(verb: RollVerb) -> &'static str {
@@ -348,11 +377,12 @@ pub(super) fn json_with(document: String, awaited: Option<Awaited>) -> String {
     }
 }
 
-/// The progress of all nodes, and the state of the current one.
+/// The progress of all nodes, and the state of those whose turn it is.
 fn lines(roll: &RollDoc, online: &[OnlineNode]) -> Vec<String> {
     let mut lines = roll.lines(&now());
-    let next = roll.steps.iter().find(|step| !matches!(step.state, StepState::Done { .. }) && !roll.is_over());
-    lines.extend(next.map(|step| {
+    let open = roll.steps.iter().enumerate().filter(|(_, step)| !matches!(step.state, StepState::Done { .. }));
+    let next = open.filter(|(index, _)| roll.has_turn(*index) && !roll.is_over());
+    lines.extend(next.map(|(_, step)| {
         let Some(running) = online.iter().find(|online| online.node.as_str() == step.node) else {
             return format!("{}: down or unreachable, it may be restarting", step.node);
         };

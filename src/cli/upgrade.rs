@@ -19,9 +19,10 @@ use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, Store, StoreError, Trust};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
-use crate::model::systemd_span;
+use crate::model::{Role, systemd_span};
 use crate::upgrade::stages::document::Upgrade;
 use crate::upgrade::stages::order::Standing;
+use crate::upgrade::stages::stage::Stage;
 use crate::upgrade::work::command::{Begun, Command, Operator, read};
 use crate::upgrade::work::features::for_way_back;
 use crate::upgrade::work::planning::Request;
@@ -36,6 +37,7 @@ use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
 use super::setup::{SetupArgs, setup, version};
+use super::together::TogetherArgs;
 use super::{Exit, SourceArgs, load_running};
 
 /// How long the command waits for the links after the end. A node learns of its task within 10 s.
@@ -66,6 +68,8 @@ pub(super) struct UpgradeArgs {
     /// Wait for upgrade resume after the first node has restarted
     #[arg(long)]
     pause_after_first: bool,
+    #[command(flatten)]
+    together: TogetherArgs,
     /// Wait for upgrade resume before each step that cannot be undone; the default without --soak and --through
     #[arg(long, requires = "to", conflicts_with_all = ["soak", "through"])]
     pause_before_finish: bool,
@@ -141,7 +145,13 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         Ok(first) => first,
         Err(exit) => return exit,
     };
-    let terminal = Terminal { yes: args.yes, declined: Cell::new(Exit::No), first, plan: RefCell::default() };
+    let terminal = Terminal {
+        yes: args.yes,
+        declined: Cell::new(Exit::No),
+        first,
+        plan: RefCell::default(),
+        batch_notes: RefCell::default(),
+    };
     let mut watch = false;
     let exit = with_store(config, async |store| {
         let command = Command { config, store, operator: &terminal, by: user_and_node(config) };
@@ -185,10 +195,13 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                     fast: args.fast,
                     through: args.through,
                     pause_after_first: args.pause_after_first,
+                    together: args.together.most(),
                     pause_before_finish: args.soak.is_none() && !args.through,
                     is_unattended: args.yes && !args.retry,
                     skipped_features: args.skip_feature.iter().cloned().collect(),
                 };
+                let brokers = config.nodes_with(Role::Kafka).map(|node| node.name.clone()).collect();
+                terminal.batch_notes.replace(args.together.preview(config, brokers).await);
                 let mut exit = Exit::Yes;
                 let begun = command.begin::<ApplyDoc>(&request, args.dry_run).await;
                 if matches!(begun, Ok(Begun::Started)) {
@@ -247,6 +260,8 @@ struct Terminal {
     first: Opening,
     /// What was shown, for `--json`.
     plan: RefCell<PlanJson>,
+    /// What `--together` means for this cluster.
+    batch_notes: RefCell<Vec<String>>,
 }
 
 impl Operator for Terminal {
@@ -255,6 +270,13 @@ impl Operator for Terminal {
     }
 
     fn show(&self, upgrade: &Upgrade, notes: &[String]) {
+        let mut notes = notes.to_vec();
+        if !upgrade.stages.is_empty() {
+            notes.extend(self.batch_notes.borrow().iter().cloned());
+        }
+        if upgrade.together.is_some() && upgrade.stages.iter().any(|stage| matches!(stage, Stage::Migration(_))) {
+            notes.push("during the migration to KRaft, the nodes restart one at a time".to_owned());
+        }
         notes.iter().for_each(|note| self.tell(&format!("note: {note}")));
         if upgrade.stages.is_empty() {
             self.tell(&format!("nothing to do: every node runs {}", upgrade.to));
@@ -268,7 +290,7 @@ impl Operator for Terminal {
             features: upgrade.features.clone(),
             overridden: Vec::new(),
             steps: steps.collect(),
-            notes: notes.to_vec(),
+            notes,
             irreversible,
             refusals: Vec::new(),
         });

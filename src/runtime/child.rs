@@ -30,7 +30,8 @@ use crate::jvm::started::save_brokers;
 use crate::machine::deadline::Deadline;
 use crate::machine::{background, disk_trial, programs};
 use crate::model::{
-    ActionMode, Denial, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome, WorkTask,
+    ActionMode, Denial, Departure, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome,
+    WorkTask,
 };
 use crate::recover::min_insync;
 use crate::report::inquiry;
@@ -50,8 +51,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// What a child can do. A new request needs a limit, a [`Reply`], a method of [`Child`] and an arm in `cli::child`.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// The safety check. `powers_off`: the machine will power off, not reboot. The supervisor chooses `limit`.
-    Safety { powers_off: bool, is_step: bool, limit: Duration },
+    /// The safety check. The supervisor chooses `limit`.
+    Safety { departure: Departure, limit: Duration },
     /// Check whether other brokers can take over from this node's broker.
     Failover,
     /// The failover check for the broker of another node.
@@ -202,8 +203,8 @@ impl Child {
     }
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
-    pub(super) fn gate(&self, powers_off: bool, is_step: bool, limit: Duration) -> SafetyOutcome {
-        match self.ask(Request::Safety { powers_off, is_step, limit }) {
+    pub(super) fn gate(&self, departure: Departure, limit: Duration) -> SafetyOutcome {
+        match self.ask(Request::Safety { departure, limit }) {
             Reply::Safety(outcome) => outcome,
             other => SafetyOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
         }

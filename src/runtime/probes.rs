@@ -208,9 +208,7 @@ impl Probes {
             Probe::Fetches { ask } => self.begin(kind, late, self.query_fetches(ask)),
             Probe::Fence { ask, session, exited, of } => self.begin(kind, late, self.fence(ask, session, exited, of)),
             Probe::Renew { ask, session } => self.begin(kind, late, self.renew(ask, session)),
-            Probe::Safety { ask, powers_off, is_step, limit } => {
-                self.begin(kind, None, self.check_safety(ask, powers_off, is_step, limit))
-            }
+            Probe::Safety { ask, departure, limit } => self.begin(kind, None, self.check_safety(ask, departure, limit)),
             Probe::Failover { ask } => {
                 let child = self.child.clone();
                 self.begin_blocking(kind, move || Event::Failover { ask, outcome: child.failover(None) });

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::machine::clock::rfc3339_millis;
-use crate::model::SafetyOutcome;
+use crate::model::{Departure, SafetyOutcome};
 use crate::report::figures::SafetyFigures;
 use crate::supervisor::{NodeView, SAFETY_LIMIT};
 
@@ -62,7 +62,7 @@ impl SafetyMetric {
         jobs.run(Kind::SafetyMetric, move |results| {
             let check = standing.unwrap_or_else(|| {
                 let at = rfc3339_millis(SystemTime::now());
-                let denials = match child.gate(false, false, SAFETY_LIMIT) {
+                let denials = match child.gate(Departure::Stop, SAFETY_LIMIT) {
                     SafetyOutcome::Allowed(_) => Vec::new(),
                     SafetyOutcome::Denied(denials) => denials,
                 };

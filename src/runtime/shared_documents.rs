@@ -57,6 +57,7 @@ pub enum SharedRequest {
     Lock {
         reason: String,
         roll: String,
+        batch: String,
     },
     Unlock,
     #[serde(rename = "Mark")]
@@ -139,8 +140,9 @@ impl SharedDocuments {
                 }
                 Event::SharedState { ask, outcome }
             }
-            Probe::Lock { ask, reason, roll } => {
-                Event::Lock { ask, outcome: self.take(SharedRequest::Lock { reason: reason.to_owned(), roll }).await }
+            Probe::Lock { ask, reason, roll, batch } => {
+                let request = SharedRequest::Lock { reason: reason.to_owned(), roll, batch };
+                Event::Lock { ask, outcome: self.take(request).await }
             }
             Probe::Unlock { ask } => Event::Unlock { ask, outcome: self.change(SharedRequest::Unlock).await },
             Probe::RecordStep { ask, id, result: mark, mut note } => {
@@ -292,8 +294,8 @@ impl SharedRequest {
             SharedRequest::Exchange(presence) => {
                 SharedReply::State(store.exchange::<UpgradeDoc, ApplyDoc>(me?, &presence, limit).await)
             }
-            SharedRequest::Lock { reason, roll } => {
-                SharedReply::Taken(store.take_lock(me?, &reason, &roll, limit).await)
+            SharedRequest::Lock { reason, roll, batch } => {
+                SharedReply::Taken(store.share_lock(me?, &reason, &roll, &batch, limit).await)
             }
             SharedRequest::Unlock => done(store.release_lock(me?, limit).await),
             SharedRequest::RecordStep { id, mark, note } => {

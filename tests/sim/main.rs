@@ -123,7 +123,7 @@ fn slot(role: Role) -> usize {
 }
 
 fn name(node: usize) -> NodeName {
-    NodeName::new(["node1", "node2", "node3", "node4", "node5"][node])
+    NodeName::new(["node1", "node2", "node3", "node4", "node5", "node6"][node])
 }
 
 fn broker_id(node: usize) -> BrokerId {

@@ -20,6 +20,7 @@ use kafka_node_core::cluster::documents::presence::OnlineNode;
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::cluster::documents::workflow::Workflow;
+use kafka_node_core::cluster::safety::batches::{Batches, Together};
 use kafka_node_core::membership::moves::{Decision, Effect, Mode, Moving, Observed, Scope, Stalls, decide};
 use kafka_node_core::membership::placement::{Goal, Partition};
 use kafka_node_core::model::{BrokerId, Moment, NodeName, Rng};
@@ -120,8 +121,8 @@ impl Site for &World {
         panic!("no setting changes")
     }
 
-    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>) -> Vec<NodeName> {
-        nodes.to_vec()
+    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {
+        Batches::one_at_a_time(nodes)
     }
 
     async fn act(&mut self, _: &Action, _: &Change, _: &mut Moving, _: &mut Outcome) -> Result<Round, String> {

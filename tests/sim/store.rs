@@ -133,9 +133,9 @@ impl World {
         let (node, [machine, boot, instance]) = (name(request.node), self.identity(request.node));
         let (lock, since) = (self.store.lock.clone().unwrap_or_else(LockDoc::free), format!("{} s", self.now / SEC));
         let (document, text, reply) = match request.probe.clone() {
-            Probe::Lock { ask, reason, roll } => {
+            Probe::Lock { ask, reason, roll, batch } => {
                 let (node, reason, by) = (node.to_string(), reason.into(), "kafka-node".into());
-                let (text, outcome) = match lock.take(&Holder { machine, node, boot, reason, roll, since, by }) {
+                let (text, outcome) = match lock.take(&Holder { machine, node, boot, reason, roll, batch, since, by }) {
                     Ok(doc) => (doc.map(|doc| doc.render()), TokenOutcome::Held),
                     Err(holders) => (None, TokenOutcome::Taken(holders)),
                 };
@@ -227,6 +227,7 @@ impl World {
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
+            roll_seen: Box::default(),
             actions_off: Vec::new(),
             are_switches_unproven: false,
             watchdog_off: None,

@@ -211,6 +211,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     pub async fn start(&self, planned: &Planned, before: &ApplyDoc, throttle: u64) -> Result<Start, CommandError> {
         let mut flow = Workflow::new(planned.stages.iter().map(|(stage, _)| stage.clone()).collect());
         flow.pause_after_first = planned.pause_after_first;
+        flow.together = planned.together;
         flow.start(&self.documents.new_id(), &self.by, &self.documents.wall_clock());
         let (nodes, own) = (&self.config.nodes, &self.config.this_node().name);
         let mut workers: Vec<String> = nodes.iter().filter(|it| !it.leaves).map(|it| it.name.to_string()).collect();

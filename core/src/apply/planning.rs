@@ -86,6 +86,8 @@ pub struct Planned {
     pub left_empty: Vec<BrokerId>,
     /// The index of the stage that waits for a person after its first node.
     pub pause_after_first: Option<usize>,
+    /// How many brokers may restart together; `None` for one at a time.
+    pub together: Option<usize>,
 }
 
 impl Planned {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::node_logins::LoginStep;
 use crate::config::security::SecurityPhase;
 use crate::membership::placement::Goal;
-use crate::model::{BrokerId, Role};
+use crate::model::{BrokerId, NodeName, Role};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "is")]
@@ -120,6 +120,12 @@ impl Stage {
             | Stage::AwaitClients { .. }
             | Stage::Znodes { .. } => &[],
         }
+    }
+
+    /// The nodes whose brokers it may restart in batches. ZooKeeper's members change on one node after the other.
+    pub fn brokers_for_batches(&self) -> Vec<NodeName> {
+        let Stage::Restart { jvms, first: None, .. } = self else { return Vec::new() };
+        jvms.iter().filter(|(_, roles)| roles.contains(&Role::Kafka)).map(|(node, _)| NodeName::new(node)).collect()
     }
 }
 

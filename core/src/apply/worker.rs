@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::cluster::safety::batches::{Batches, Together};
 use crate::membership::moves::{Decision, Effect, Mode, Moving, RoundTiming, Scope};
 use crate::membership::placement::Goal;
 use crate::model::{BrokerId, Moment, NodeName, ObjectionCode, Role, RollVerb, WorkCommand, WorkTask};
@@ -15,6 +16,7 @@ use crate::workflow::{Documents, Round};
 
 use super::document::{ApplyDoc, BEAT, Change, Duty, ROLL_REASON};
 use super::first_broker::{self, BrokerSeen, LONGEST_WATCH, Verdict};
+use super::stage::Stage;
 use super::tasks::{Action, Task};
 
 /// The node, and the cluster as the node reaches it.
@@ -34,8 +36,8 @@ pub trait Site {
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String>;
     /// This node's broker.
     async fn broker(&mut self) -> Result<BrokerSeen, String>;
-    /// The `nodes` in the order of a rolling restart.
-    async fn order(&mut self, nodes: &[NodeName], first: Option<&str>) -> Vec<NodeName>;
+    /// The `nodes` in the turns of a rolling restart.
+    async fn order(&mut self, nodes: &[NodeName], first: Option<&str>, together: &Together) -> Batches;
     async fn act(
         &mut self,
         action: &Action,
@@ -65,7 +67,7 @@ pub struct ApplyWorker<'a, D, S> {
     /// The last round of the moves wants the next one soon.
     hurries: bool,
     /// For the next rolling restart.
-    order: Vec<NodeName>,
+    turns: Batches,
     /// For how long the first broker is watched.
     watch_lasts: Duration,
     /// The stage in which this process has seen that broker healthy with its settings, and since when.
@@ -159,9 +161,9 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             stage_of_moving: None,
             timing: RoundTiming::default(),
             hurries: false,
-            order: Vec::new(),
             watch_lasts: LONGEST_WATCH,
             healthy: None,
+            turns: Batches::default(),
         }
     }
 
@@ -236,7 +238,9 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             Task::Save => self.save(change, |_| {}).await?,
             Task::OrderNodes { nodes, first } => {
                 let nodes: Vec<NodeName> = nodes.iter().map(NodeName::new).collect();
-                self.order = self.site.order(&nodes, first.as_deref()).await;
+                let brokers = change.flow.stage().map(Stage::brokers_for_batches).unwrap_or_default();
+                let together = Together { most: change.flow.together.unwrap_or(1), brokers };
+                self.turns = self.site.order(&nodes, first.as_deref(), &together).await;
             }
             // If an operator has paused the change meanwhile, the next duty is to follow that.
             Task::BeginRoll(jvms) => return self.begin_roll(change, jvms).await.map(|()| Next::Duty),
@@ -310,7 +314,8 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
         let jvms: Vec<_> = jvms.iter().map(|(node, roles)| (NodeName::new(node), roles.clone())).collect();
         let because = format!("{ROLL_REASON} {} of {}", flow.done + 1, flow.stages.len());
         let at = self.documents.wall_clock();
-        let roll = RollDoc::plan(&flow.roll_id(), RollVerb::Restart, &flow.by, &because, &at, self.order.clone());
+        let roll = RollDoc::plan(&flow.roll_id(), RollVerb::Restart, &flow.by, &because, &at, self.turns.order());
+        let roll = roll.in_batches(&self.turns.batches);
         let pause_after_first = flow.pause_of_roll(WorkCommand::Apply);
         let roll = RollDoc { is_of_apply: Some(true), pause_after_first, ..roll.with_services(&jvms) };
         let roll = roll.pausing_after_broker(|node| {

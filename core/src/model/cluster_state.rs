@@ -257,6 +257,8 @@ pub enum SharedOutcome {
 pub struct SharedState {
     pub lock: LockSeen,
     pub roll: RollTask,
+    #[serde(default)]
+    pub roll_seen: Box<super::RollSeen>,
     #[serde(rename = "power_down")]
     pub cluster_stop: Option<ClusterStop>,
     /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or

@@ -81,6 +81,7 @@ codes! {
 
     // What a read of the cluster finds.
     BrokersMissing = "brokers-missing",
+    BatchSplit = "batch-split",
     ClusterStop = "power-down",
     ConfigurationsDiffer = "configurations-differ",
     DocumentDamaged = "document-damaged",

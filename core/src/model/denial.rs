@@ -66,6 +66,9 @@ pub enum Denial {
     Settling { healthy_for: Duration, settle: Duration },
     #[error("another node has the maintenance lock: {holder}")]
     LockTaken { holder: String },
+    /// The cluster has changed since the batch was planned. `node` is the member that this node waits for.
+    #[error("this node's batch restarts one node at a time, because {reason}; waiting for {node}")]
+    BatchSplit { reason: String, node: NodeName },
     /// This node is already stopping or rebooting, or it is its turn in a rolling restart. Only one of these can happen
     /// at a time.
     #[error("this node is already stopping or rebooting")]
@@ -156,6 +159,7 @@ impl Denial {
             Denial::NodeUnwell { .. } => "node-unwell",
             Denial::Settling { .. } => "settling",
             Denial::LockTaken { .. } => "lock-taken",
+            Denial::BatchSplit { .. } => "batch-split",
             Denial::Leaving => "leaving",
         }
     }

@@ -26,6 +26,7 @@ macro_rules! words {
 mod absence;
 mod automatic;
 mod awaited;
+mod batch;
 mod change;
 mod cluster_state;
 mod code;
@@ -61,6 +62,7 @@ mod wording;
 pub use absence::{Condition, DiskTrial, Doubt, Need, OtherNode, OthersSeen, ReturnCause};
 pub use automatic::{ActionMode, Automatic, Budget, Description, Modes, Switch};
 pub use awaited::{Awaited, WorkCommand};
+pub use batch::{Batch, Departure, RollSeen};
 pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{

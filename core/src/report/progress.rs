@@ -222,7 +222,7 @@ pub fn seconds(from: &str, to: &str) -> Option<u64> {
 pub fn nodes(roll: &RollDoc, online: Option<&[OnlineNode]>, now: &str) -> Vec<Step> {
     let node = |(index, step): (usize, &roll::Step)| {
         let detail = || online.map_or_else(String::new, |online| detail(step, roll.verb, online));
-        let is_next = index == roll.done() && roll.state == RollState::Running;
+        let is_next = roll.has_turn(index) && roll.state == RollState::Running;
         let (state, detail, seconds) = match &step.state {
             StepState::Waiting if is_next => (State::Waiting, detail(), None),
             StepState::Waiting => (State::NotStarted, String::new(), None),

@@ -54,6 +54,8 @@ pub(super) struct ClusterSync {
     pub(super) lock_announced: bool,
     /// The runs that this supervisor adopted: a restart that was begun after one of them started has not happened.
     pub(super) adopted: Vec<(Roles, RunId)>,
+    /// The last rolling restart in which this supervisor has recorded its step as done.
+    pub(super) finished_roll: Option<String>,
 }
 
 impl ClusterSync {
@@ -62,7 +64,7 @@ impl ClusterSync {
     }
 
     /// Whether this node holds the lock, as last read.
-    fn holds_lock(&self) -> bool {
+    pub(super) fn holds_lock(&self) -> bool {
         matches!(self.shared, Some(SharedState { lock: LockSeen::Ours, .. }))
     }
 }

@@ -18,14 +18,15 @@
 //!   limit, since nothing forces it.
 //! - An answer that could not be obtained counts as a denial.
 //! - If the node held the lock before the request, it releases the lock only once it is healthy, whatever becomes of
-//!   the request.
+//!   the request. Only the members of a batch that has to go one at a time release it at once: each would wait for the
+//!   other.
 
 use std::time::Duration;
 
 use crate::config::Gate;
 use crate::model::{
-    Code, Denial, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, Role, RollVerb, SafetyMessage, SafetyOutcome,
-    SafetyRemark, StepResult, StopCause, TokenOutcome, WaitReason,
+    Code, Denial, Departure, DownKind, LOCK_FOR_POWER_OFF, LockSeen, Moment, Notice, Role, RollVerb, SafetyMessage,
+    SafetyOutcome, SafetyRemark, SharedState, StepResult, StopCause, TokenOutcome, WaitReason,
 };
 
 use super::event::{Action, Probe, SAFETY_LIMIT};
@@ -57,6 +58,8 @@ pub(super) struct DownRequest {
     timer: PollTimer,
     /// The machine powers off, and will not start again automatically.
     pub(super) powers_off: bool,
+    /// The rolling restart whose step has ordered the reboot that this stop is for.
+    pub(super) reboots_for: Option<String>,
     /// This request acquired the lock, which was free before or held by another node.
     took_lock: bool,
     /// Why the node may not go down, according to the last answer; empty before the first one.
@@ -106,6 +109,7 @@ impl DownRequest {
             phase: Phase::Safety,
             timer: PollTimer::due(now),
             powers_off: false,
+            reboots_for: None,
             took_lock: false,
             denials: Vec::new(),
         }
@@ -113,6 +117,17 @@ impl DownRequest {
 
     fn is_step(&self) -> bool {
         matches!(self.purpose, Purpose::Step { .. })
+    }
+
+    fn departure(&self, shared: Option<&SharedState>) -> Departure {
+        let roll = match &self.purpose {
+            Purpose::Step { roll, .. } => Some(roll),
+            Purpose::Stop(_) if self.powers_off => return Departure::PowerOff,
+            Purpose::Stop(_) | Purpose::Reboot => self.reboots_for.as_ref(),
+        };
+        let Some(roll) = roll else { return Departure::Stop };
+        let seen = shared.map(|shared| &shared.roll_seen).filter(|seen| seen.id == *roll);
+        Departure::Step(seen.and_then(|seen| seen.batch.clone()))
     }
 
     fn enter(&mut self, at: Moment, phase: Phase) {
@@ -158,13 +173,14 @@ impl Supervisor {
         }
         let Some(ask) = request.timer.ask(now, &mut self.out) else { return };
         let powers_off = request.powers_off;
+        let departure = request.departure(self.cluster.shared.as_ref());
         self.out.probe(match request.phase {
             Phase::System | Phase::Safety | Phase::SafetyAgain => {
                 // A stop should learn what does not respond before its own time is over.
                 let left = request.until.map_or(SAFETY_LIMIT, |until| until.since(now).saturating_sub(SAFETY_MARGIN));
                 let limit = left.clamp(SHORTEST_GATE, SAFETY_LIMIT);
                 request.timer.allow(limit);
-                Probe::Safety { ask, powers_off, is_step: request.is_step(), limit }
+                Probe::Safety { ask, departure, limit }
             }
             Phase::Lock => {
                 // Users see this reason.
@@ -174,7 +190,8 @@ impl Supervisor {
                     Purpose::Reboot => ("reboot", ""),
                     Purpose::Step { roll, .. } => ("roll", roll.as_str()),
                 };
-                Probe::Lock { ask, reason, roll: roll.to_owned() }
+                let batch = departure.batch().map(|batch| batch.id.clone()).unwrap_or_default();
+                Probe::Lock { ask, reason, roll: roll.to_owned(), batch }
             }
         });
     }
@@ -252,8 +269,11 @@ impl Supervisor {
             self.out.say(Notice::GateWaits { kind, denials: denials.clone() });
         }
         let locked = request.phase == Phase::SafetyAgain;
+        let is_split = denials.iter().any(|message| message.code == Code::BatchSplit);
         if (locked || kind == DownKind::Reboot) && std::mem::take(&mut request.took_lock) {
             self.cluster.unlock.schedule(now);
+        } else if is_split && self.cluster.holds_lock() {
+            self.cluster.unlock.start(now);
         }
         request.enter(now + pause, Phase::Safety);
         request.denials.clone_from(&denials);
@@ -291,8 +311,8 @@ impl Supervisor {
                 (roll, verb, services, Stage::Record(StepResult::Began, PollTimer::due(now)))
             }
         };
-        let was_held_up = now.since(request.since) >= HELD_UP;
-        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up });
+        let had_trouble = now.since(request.since) >= HELD_UP;
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, had_trouble });
     }
 }
 

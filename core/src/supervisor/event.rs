@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use crate::model::{
-    BrokerId, BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, DiskTrial, EnsembleView, Evidence, ExitCause,
-    ExitStatus, FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome, Moment, Need,
-    NodeName, NodeState, Notice, OthersSeen, Partitions, PreflightOutcome, Presence, Progress, QuorumAnswer,
-    QuorumRole, RegistrationOutcome, Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState, SessionId,
-    SharedOutcome, SlowDisk, SpawnFailure, StalledDirectory, StepNote, StepResult, StopCause, SystemOutcome,
+    BrokerId, BrokerOutcome, BrokerReadiness, ChallengeOutcome, Denial, Departure, DiskTrial, EnsembleView, Evidence,
+    ExitCause, ExitStatus, FailoverOutcome, FenceOutcome, InSyncOutcome, Intervention, MachineAnswer, MarkOutcome,
+    Moment, Need, NodeName, NodeState, Notice, OthersSeen, Partitions, PreflightOutcome, Presence, Progress,
+    QuorumAnswer, QuorumRole, RegistrationOutcome, Remedy, Role, RollVerb, RunId, SafetyOutcome, ServiceState,
+    SessionId, SharedOutcome, SlowDisk, SpawnFailure, StalledDirectory, StepNote, StepResult, StopCause, SystemOutcome,
     TokenOutcome, VoteOutcome, WaitReason, WatchdogOff,
 };
 
@@ -227,10 +227,11 @@ pub enum Probe {
     /// health (`presence`).
     SharedState { ask: u64, presence: Presence },
     /// Ask the gate (the safety check of `kafka-node can-reboot`) whether the cluster can do without this node. The
-    /// check may take `limit`, in place of [`PROBE_LIMIT`]. `is_step`: for a step of a rolling restart.
-    Safety { ask: u64, powers_off: bool, is_step: bool, limit: Duration },
+    /// check may take `limit`, in place of [`PROBE_LIMIT`].
+    Safety { ask: u64, departure: Departure, limit: Duration },
     /// Acquire the maintenance lock, which a node holds while it may be down, or confirm that this node holds it.
-    Lock { ask: u64, reason: &'static str, roll: String },
+    /// `roll` and `batch` are ids, or empty.
+    Lock { ask: u64, reason: &'static str, roll: String, batch: String },
     /// Release the maintenance lock, if this node holds it.
     Unlock { ask: u64 },
     /// Make this node's broker the leader of the partitions whose preferred replica it is, unless Kafka's settings

@@ -8,7 +8,8 @@
 //! # Invariants
 //! - One broken link is no proof: the broker still reaches the active controller, or this node reaches its kernel.
 //! - A node that is cut off does not fence any broker: it gets no report from a controller with a majority.
-//! - Nothing is fenced while a second machine or broker has gone missing.
+//! - Nothing is fenced while a second machine or broker has gone missing, unless that is down with its batch of a
+//!   rolling restart.
 //! - Other brokers can take over every partition (`cluster::safety::failover`), because the machine may only be frozen.
 //! - An outage has one verdict. Its request is given up after [`FENCE_EAGER`], because the proof is old by then.
 
@@ -231,7 +232,14 @@ impl Supervisor {
         let Some(report) = report.filter(|_| now.since(asked) <= REPORT_FRESH) else { return };
         let known = self.fetches.epoch.filter(|(epoch, _)| *epoch == report.epoch);
         let (_, led_since) = *self.fetches.epoch.insert(known.unwrap_or((report.epoch, now)));
-        for machine in self.machines.awaiting_report(now) {
+        let planned = self.cluster.shared.as_ref().map(|it| it.roll_seen.down_together.clone()).unwrap_or_default();
+        for mut machine in self.machines.awaiting_report(now, &planned) {
+            let mut report = report.clone();
+            report.brokers.retain(|(node, _)| *node == machine.node || !planned.contains(node));
+            // Members of a batch can die together before they have stopped.
+            if let Some((fenced, _)) = self.fetches.fencing.as_ref().filter(|(it, _)| planned.contains(it)) {
+                machine.second = Some((fenced.clone(), true));
+            }
             match judge(&machine, &report, asked, led_since, now) {
                 Verdict::Undecided => continue,
                 Verdict::Suspect => {

@@ -113,15 +113,15 @@ impl Machines {
         self.others.iter().filter_map(|other| other.outage.as_ref()).any(|outage| outage.awaits_report(now))
     }
 
-    /// Those of them that are silent.
-    pub(super) fn awaiting_report(&self, now: Moment) -> Vec<SilentMachine> {
+    /// Those of them that are silent. One that is down as `planned` does not count as a second missing machine.
+    pub(super) fn awaiting_report(&self, now: Moment, planned: &[NodeName]) -> Vec<SilentMachine> {
         let recent = || {
             let outages = self.others.iter().filter_map(|other| Some((other, other.outage.as_ref()?)));
             outages.filter(|(_, outage)| outage.is_recent(now))
         };
         let silent = recent().filter(|(_, outage)| outage.lacks_verdict && outage.is_silent());
         let machines = silent.filter_map(|(machine, outage)| {
-            let second = recent().find(|(other, _)| other.node != machine.node);
+            let second = recent().find(|(other, _)| other.node != machine.node && !planned.contains(&other.node));
             Some(SilentMachine {
                 node: machine.node.clone(),
                 heard_at: machine.heard_at?,

@@ -48,8 +48,8 @@ pub(super) struct RollStep {
     /// The roles whose JVMs a restart stops; empty for all JVMs.
     pub(super) services: Vec<Role>,
     pub(super) stage: Stage,
-    /// The safety check has denied it for long.
-    pub(super) was_held_up: bool,
+    /// The safety check has denied it for long, or the node has failed after it was done.
+    pub(super) had_trouble: bool,
 }
 
 #[derive(Debug)]
@@ -63,6 +63,12 @@ pub(super) enum Stage {
 }
 
 impl RollStep {
+    /// The id of the rolling restart, if this step has ordered a reboot for it.
+    pub(super) fn ordered_reboot(&self) -> Option<String> {
+        let is_ordered = self.verb == RollVerb::Reboot && matches!(self.stage, Stage::Ordered { .. });
+        (is_ordered && !self.id.is_empty()).then(|| self.id.clone())
+    }
+
     /// When there is next something to do by time alone.
     pub(super) fn wakeup(&self) -> Option<Moment> {
         match &self.stage {
@@ -116,7 +122,7 @@ impl Supervisor {
             return;
         }
         let (id, verb, services, result) = match shared.roll.clone() {
-            RollTask::Rest => return,
+            RollTask::Rest => return self.report_trouble(now),
             RollTask::Begin { id, verb, services } => (id, verb, services, None),
             // This supervisor began the step but is not about to exit: a stop was cancelled, or the record is old.
             RollTask::Finish { id, verb, services, this_life: true, .. } => {
@@ -170,8 +176,26 @@ impl Supervisor {
                 Stage::Check(PollTimer::due(now))
             }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up: false });
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, had_trouble: false });
         self.advance_step(now);
+    }
+
+    /// Records the finished step again if the node has failed since. It may be healthy again before the next node asks
+    /// the gate, which then notices nothing.
+    fn report_trouble(&mut self, now: Moment) {
+        let Some(seen) = self.cluster.shared.as_ref().map(|shared| &shared.roll_seen) else { return };
+        if !seen.wants_trouble_reported || !self.settling.is_healthy() {
+            return;
+        }
+        let has_lost_jvms = self.cluster.adopted.is_empty() && self.cluster.finished_roll.as_ref() != Some(&seen.id);
+        if has_lost_jvms || self.has_had_trouble() {
+            let id = seen.id.clone();
+            self.cluster.finished_roll = Some(id.clone());
+            let stage = Stage::Record(StepResult::Done, PollTimer::due(now));
+            let step = RollStep { id, verb: RollVerb::Restart, services: Vec::new(), stage, had_trouble: true };
+            self.leaving = Leaving::Step(step);
+            self.advance_step(now);
+        }
     }
 
     fn refuse_reboot(&mut self, now: Moment, id: &str) -> Stage {
@@ -184,7 +208,7 @@ impl Supervisor {
 
     fn advance_step(&mut self, now: Moment) {
         let has_had_trouble = self.has_had_trouble();
-        let Some(RollStep { id, verb, services, stage, was_held_up }) = self.leaving.step_mut() else { return };
+        let Some(RollStep { id, verb, services, stage, had_trouble }) = self.leaving.step_mut() else { return };
         match stage {
             Stage::Check(timer) => {
                 if let Some(ask) = timer.ask(now, &mut self.out) {
@@ -199,7 +223,7 @@ impl Supervisor {
                     return self.request_step(now + LOCK_AGAIN);
                 }
                 // Before its step, this supervisor may have run for months.
-                let has_had_trouble = if *result == StepResult::Began { *was_held_up } else { has_had_trouble };
+                let has_had_trouble = *had_trouble || (*result != StepResult::Began && has_had_trouble);
                 let has_role =
                     |role: &Role| self.jvms.iter().any(|jvm| jvm.roles.has(*role) && restarts(services, jvm));
                 let roles = Vec::from_iter(Role::ALL.into_iter().filter(has_role));
@@ -260,7 +284,7 @@ impl Supervisor {
             // It was switched while the node waited for the safety check.
             (MarkOutcome::Marked, StepResult::Began) if verb == RollVerb::Reboot && !may_reboot => {
                 let stage = self.refuse_reboot(now, &id);
-                self.leaving = Leaving::Step(RollStep { id, verb, services, stage, was_held_up: false });
+                self.leaving = Leaving::Step(RollStep { id, verb, services, stage, had_trouble: false });
                 return;
             }
             (MarkOutcome::Marked, StepResult::Began) => {
@@ -288,7 +312,11 @@ impl Supervisor {
                 *stage = Stage::Record(StepResult::Outdated(failure), PollTimer::due(now));
                 return;
             }
-            (MarkOutcome::Marked, StepResult::Done) => self.out.say(Notice::RollDone { id }),
+            (MarkOutcome::Marked, StepResult::Done) => {
+                if self.cluster.finished_roll.replace(id.clone()).as_ref() != Some(&id) {
+                    self.out.say(Notice::RollDone { id });
+                }
+            }
             (MarkOutcome::Marked, StepResult::Failed(reason) | StepResult::Outdated(reason)) => {
                 self.out.say(Notice::RollFails { id, reason: reason.clone() });
             }
@@ -301,6 +329,7 @@ impl Supervisor {
         self.leaving = Leaving::Staying;
         if let Some(shared) = &mut self.cluster.shared {
             shared.roll = RollTask::Rest;
+            shared.roll_seen.wants_trouble_reported = false;
         }
         self.cluster.exchange.bring_forward(now);
     }

@@ -85,6 +85,7 @@ impl Supervisor {
                 Some(phase) => {
                     let mut request = DownRequest::new(now, Purpose::Stop(cause));
                     (request.until, request.phase) = (Some(now + self.out.policy.gate_limit), phase);
+                    request.reboots_for = self.leaving.step().and_then(|step| step.ordered_reboot());
                     self.leaving = Leaving::Asking(request);
                     self.shutdown.timer.schedule(now);
                 }

@@ -4,6 +4,7 @@
 //! `UPDATE=1` rewrites the sentences of the views, but never the expected codes. Read the difference like an operator
 //! who is waiting for a reboot.
 
+mod batches;
 mod documents;
 mod left;
 mod orders;

@@ -7,4 +7,4 @@ pub mod permission;
 pub mod snapshot;
 pub(crate) mod zookeeper_topics;
 
-pub use kafka_node_core::cluster::safety::{absence, failover, plain, roll_order, verdict};
+pub use kafka_node_core::cluster::safety::{absence, batches, failover, plain, roll_order, verdict};

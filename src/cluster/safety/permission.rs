@@ -11,8 +11,9 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::model::{Denial, LockSeen, SafetyRemark, TokenOutcome};
+use crate::model::{Denial, Departure, LockSeen, SafetyRemark, TokenOutcome};
 
+use super::batches;
 use super::snapshot::read_snapshot;
 use super::verdict::{SafetyPolicy, Verdict, judge};
 
@@ -26,28 +27,40 @@ pub async fn check_safety(
     powers_off: bool,
     limit: Duration,
 ) -> Verdict {
-    check_safety_by(&SafetyPolicy::of(config, powers_off), config, store, me, limit).await
+    let departure = if powers_off { Departure::PowerOff } else { Departure::Stop };
+    check_safety_for(&departure, config, store, me, limit).await
 }
 
-/// [`check_safety`] by another `policy`.
-pub(crate) async fn check_safety_by(
-    policy: &SafetyPolicy,
+/// [`check_safety`] for any `departure`.
+pub(crate) async fn check_safety_for(
+    departure: &Departure,
     config: &Config,
     store: &Store,
     me: Option<&NodeIdentity>,
     limit: Duration,
 ) -> Verdict {
-    let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
-    let mut verdict = judge(&view, policy);
-    add_lock(&mut verdict, config, me, lock);
+    let policy = SafetyPolicy::of_departure(config, departure);
+    let Some(batch) = departure.batch() else {
+        let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
+        let mut verdict = judge(&view, &policy);
+        add_lock(&mut verdict, config, me, "", lock);
+        return verdict;
+    };
+    // The lock is read last, so that it names each member that the view shows as down.
+    let for_lock = REQUEST_TIMEOUT.min(limit / 3);
+    let view = read_snapshot(config, limit - for_lock).await;
+    let lock = store.read_lock(for_lock).await;
+    let mut verdict = batches::judge(&view, &policy, batch, lock.as_ref().unwrap_or(&LockDoc::free()));
+    add_lock(&mut verdict, config, me, &batch.id, lock);
     verdict
 }
 
-/// Adds the denial for a `lock` that another node has, or that could not be read.
+/// Adds the denial for a `lock` that a node outside `batch` has, or that could not be read.
 pub(super) fn add_lock(
     verdict: &mut Verdict,
     config: &Config,
     me: Option<&NodeIdentity>,
+    batch: &str,
     lock: Result<LockDoc, StoreError>,
 ) {
     // If all nodes power off, no node waits for another.
@@ -55,9 +68,10 @@ pub(super) fn add_lock(
     if !verdict.remarks.iter().any(is_cluster_stop) {
         let machine = me.map(|identity| identity.machine.as_str());
         verdict.denials.extend(match lock {
-            Ok(lock) => {
-                lock.held_by(machine, config.this_node().name.as_str()).err().map(|holder| Denial::LockTaken { holder })
-            }
+            Ok(lock) => lock
+                .admits(machine, config.this_node().name.as_str(), batch)
+                .err()
+                .map(|holder| Denial::LockTaken { holder }),
             Err(error) => Some(lock_unread(&error)),
         });
     }

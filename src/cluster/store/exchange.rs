@@ -182,6 +182,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         // This only prevents a restart, so it needs no proof.
         is_applied: A::parse(&documents.apply.text).is_ok_and(|doc| doc.is_complete()),
         is_braked: documents.is_braked,
+        roll_seen: Box::new(roll.as_ref().map(|roll| roll.seen_by(&me.node)).unwrap_or_default()),
         roll: roll.map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line)).collect(),

@@ -306,12 +306,25 @@ impl Store {
     /// After [`TokenOutcome::Unreadable`] the node may hold the lock, and a lock does not expire. The caller must try
     /// again or release it.
     pub async fn take_lock(&self, identity: &NodeIdentity, reason: &str, roll: &str, limit: Duration) -> TokenOutcome {
+        self.share_lock(identity, reason, roll, "", limit).await
+    }
+
+    /// [`Store::take_lock`] for a member of the batch with this id; empty for none.
+    pub(crate) async fn share_lock(
+        &self,
+        identity: &NodeIdentity,
+        reason: &str,
+        roll: &str,
+        batch: &str,
+        limit: Duration,
+    ) -> TokenOutcome {
         let holder = Holder {
             machine: identity.machine.clone(),
             node: identity.node.as_str().to_owned(),
             boot: identity.boot.clone(),
             reason: reason.to_owned(),
             roll: roll.to_owned(),
+            batch: batch.to_owned(),
             since: wall_clock(),
             by: BY.to_owned(),
         };

@@ -17,7 +17,7 @@ use crate::client::zookeeper::srvr;
 use crate::cluster::watch::isr::in_sync;
 use crate::cluster::watch::liveness::{BrokerLiveness, LATE_LIMIT, MemberLiveness};
 use crate::model::{
-    Denial, EnsembleView, FenceOutcome, InSyncOutcome, MachineAnswer, NodeName, PeerView, QuorumAnswer,
+    Denial, Departure, EnsembleView, FenceOutcome, InSyncOutcome, MachineAnswer, NodeName, PeerView, QuorumAnswer,
     RegistrationOutcome, Role, RunId, SafetyOutcome, SessionId,
 };
 use crate::report::figures::ResponseTimes;
@@ -181,13 +181,12 @@ impl Probes {
     pub(super) fn check_safety(
         &self,
         ask: u64,
-        powers_off: bool,
-        is_step: bool,
+        departure: Departure,
         limit: Duration,
     ) -> impl Future<Output = Event> + use<> {
         // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
         let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
-        let check = move || drop(sender.send(child.gate(powers_off, is_step, limit)));
+        let check = move || drop(sender.send(child.gate(departure, limit)));
         let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
         async move {
             let what = "kafka-node cannot start a thread".to_owned();

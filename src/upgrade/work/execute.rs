@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::client::kafka::inter_broker::ask_all;
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::safety::batches::{self, Together};
 use crate::cluster::safety::dual_write::await_written;
 use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
@@ -78,6 +79,7 @@ pub async fn work<Other: LongWork>(config: &Config, due: Option<&WorkTask>) -> R
         planned: &planned,
         store: &store,
         order,
+        batches: Vec::new(),
         lines: Vec::new(),
         has_returned: false,
     };
@@ -93,6 +95,7 @@ struct UpgradeWorker<'a> {
     store: &'a Store,
     /// The nodes in the order of a rolling restart, once [`Proof::Readable`] has read the cluster.
     order: Vec<NodeName>,
+    batches: Vec<Vec<NodeName>>,
     lines: Vec<String>,
     /// The node has chosen its former release again, which only the next supervisor knows.
     has_returned: bool,
@@ -171,7 +174,7 @@ impl UpgradeWorker<'_> {
             Task::Record(change) => self.record(work, *change).await?,
             Task::ConfirmRunning => work.confirm_running(&store.read(REQUEST_TIMEOUT).await?)?,
             Task::BeginRoll => {
-                let roll = work.new_roll(&self.order, &wall_clock());
+                let roll = work.new_roll(&self.order, &wall_clock()).in_batches(&self.batches);
                 let roll = roll.pausing_after_broker(|node| self.config.has_broker_on(node));
                 store.begin_roll(roll, REQUEST_TIMEOUT).await?;
             }
@@ -258,7 +261,12 @@ impl UpgradeWorker<'_> {
                 if let Some(unread) = snapshot.unread.first() {
                     return Err(format!("the state of the cluster cannot be read completely: {unread}").into());
                 }
-                self.order = order(&snapshot, &self.order).into_iter().map(|(node, _)| node).collect();
+                let order = Vec::from_iter(order(&snapshot, &self.order).into_iter().map(|(node, _)| node));
+                let brokers = work.upgrade.brokers_for_batches(&order, |node| config.has_broker_on(node));
+                let together = Together { most: work.upgrade.together.unwrap_or(1), brokers };
+                let turns = batches::plan(config, &snapshot, &order, &together);
+                self.order = turns.order();
+                self.batches = turns.batches;
             }
             Proof::Releases => {
                 // Without ZooKeeper brokers do not tell their release. They are in sync, which the rolling restart has

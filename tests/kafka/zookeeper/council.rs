@@ -73,6 +73,7 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
+            roll_seen: Box::default(),
             actions_off: Vec::new(),
             are_switches_unproven: true,
             watchdog_off: None,

@@ -12,6 +12,7 @@ use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::tasks::{Action, kept_directory};
 use kafka_node_core::apply::worker::Site;
 use kafka_node_core::cluster::documents::roll::RollState;
+use kafka_node_core::cluster::safety::batches::{Batches, Together};
 use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving, Observed, Scope};
 use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::membership::voters::step::Request;
@@ -81,9 +82,9 @@ impl Site for Link {
         })
     }
 
-    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>) -> Vec<NodeName> {
+    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {
         self.step().await;
-        nodes.to_vec()
+        Batches::one_at_a_time(nodes)
     }
 
     async fn act(

@@ -5,6 +5,7 @@
 
 mod actions;
 mod apply;
+mod batches;
 mod cluster;
 mod combined;
 mod lost_disks;
@@ -20,6 +21,7 @@ use kafka_node_core::supervisor::{Action, NodeView, PROBE_LIMIT, ServiceView, po
 
 pub use self::actions::*;
 pub use self::apply::*;
+pub use self::batches::*;
 pub use self::cluster::*;
 pub use self::combined::*;
 pub use self::lost_disks::*;

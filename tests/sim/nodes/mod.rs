@@ -1,4 +1,4 @@
-//! The world of whole nodes: the real `Node` of one to five machines, with all of its automatic actions.
+//! The world of whole nodes: the real `Node` of one to six machines, with all of its automatic actions.
 //!
 //! | folder | has |
 //! | --- | --- |

@@ -204,6 +204,8 @@ pub enum Step {
     /// `systemctl reload kafka-node`.
     Reload(usize),
     Roll(RollVerb),
+    /// The same with `--together`.
+    RollTogether(RollVerb, usize),
     WatchdogOff(usize),
     WatchdogOn(usize),
     /// The operator runs `recover` on the node at once, and gives up these nodes although they may return.

@@ -147,6 +147,7 @@ impl World {
             Step::Reboot(node) => self.begin_reboot(node),
             Step::Reload(node) => self.reload(node)?,
             Step::Roll(verb) => self.begin_roll(verb),
+            Step::RollTogether(verb, most) => self.begin_roll_together(verb, most),
             Step::WatchdogOff(node) => self.switch_off(node)?,
             Step::WatchdogOn(node) => self.step(node, Input::Switch(SwitchChange::NodeOn))?,
             Step::Recover(node, missed) => self.recover(node, &missed)?,

@@ -5,6 +5,8 @@
 //! it once, and a reboot does not release it. The holder releases it when it is healthy again. A machine that replaces
 //! a dead one inherits its lock. For a node that will not return, a person can release it.
 //!
+//! The members of one batch of a rolling restart share the lock. No other node gets it while one of them holds it.
+//!
 //! `store` stores the document, with a compare-and-swap that makes concurrent changes safe.
 
 use std::fmt;
@@ -16,7 +18,7 @@ use crate::model::{LockSeen, NodeName};
 use super::json::{self, ParseError, check_length, check_name};
 
 /// The highest number of holders in a valid document.
-const MAX_HOLDERS: usize = 64;
+pub const MAX_HOLDERS: usize = 64;
 const WHAT: &str = "the maintenance lock";
 
 /// A holder of the lock, identified by machine and node together: several nodes can share a machine, and a cloned
@@ -31,6 +33,9 @@ pub struct Holder {
     pub reason: String,
     /// The id of the rolling restart for which the lock was acquired; empty if there is none.
     pub roll: String,
+    /// The id of the batch with which it shares the lock; empty if there is none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub batch: String,
     /// When the lock was acquired, as RFC 3339 in UTC by the holder's clock. Only shown to people, never used in a
     /// calculation.
     pub since: String,
@@ -85,13 +90,28 @@ impl LockDoc {
     /// If there are more holders than slots, because a person has reduced `slots`, the earliest holders keep the lock.
     pub fn held_by(&self, machine: Option<&str>, node: &str) -> Result<Option<&Holder>, String> {
         match self.holders.iter().position(|holder| holder.is(machine, node)) {
-            Some(at) if at < self.slots => Ok(self.holders.get(at)),
+            Some(at) if at < self.slots || !self.holders[at].batch.is_empty() => Ok(self.holders.get(at)),
             None if self.holders.len() < self.slots => Ok(None),
-            Some(_) | None => {
-                let others = self.holders.iter().filter(|holder| !holder.is(machine, node));
-                Err(others.map(Holder::to_string).collect::<Vec<_>>().join(", "))
-            }
+            Some(_) | None => Err(self.names_besides(machine, node)),
         }
+    }
+
+    /// Whether the node may go down under this lock, as a member of `batch`, or alone if that is empty. The error names
+    /// the other nodes that hold the lock.
+    pub fn admits(&self, machine: Option<&str>, node: &str, batch: &str) -> Result<(), String> {
+        let others = Vec::from_iter(self.holders.iter().filter(|holder| !holder.is(machine, node)));
+        if !others.iter().all(|other| other.batch == batch) || others.len() >= MAX_HOLDERS {
+            Err(self.names_besides(machine, node))
+        } else if batch.is_empty() {
+            self.held_by(machine, node).map(drop)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn names_besides(&self, machine: Option<&str>, node: &str) -> String {
+        let others = self.holders.iter().filter(|holder| !holder.is(machine, node));
+        others.map(Holder::to_string).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the new document in which `asking` holds the lock, or `None` if nothing changes. The error names the
@@ -99,9 +119,15 @@ impl LockDoc {
     ///
     /// If `asking` already holds the lock, its entry is updated; `since` is kept if the reason is the same.
     pub fn take(&self, asking: &Holder) -> Result<Option<LockDoc>, String> {
-        let same = |one: &Holder| one.reason == asking.reason && one.boot == asking.boot && one.roll == asking.roll;
+        self.admits(Some(&asking.machine), &asking.node, &asking.batch)?;
+        let same = |one: &Holder| {
+            one.reason == asking.reason
+                && one.boot == asking.boot
+                && one.roll == asking.roll
+                && one.batch == asking.batch
+        };
         let mut doc = self.clone();
-        match self.held_by(Some(&asking.machine), &asking.node)? {
+        match self.holders.iter().find(|holder| holder.is(Some(&asking.machine), &asking.node)) {
             Some(holder) if same(holder) => return Ok(None),
             Some(holder) => {
                 let since = if holder.reason == asking.reason { &holder.since } else { &asking.since };
@@ -175,6 +201,7 @@ mod tests {
             boot: "boot".to_owned(),
             reason: reason.to_owned(),
             roll: String::new(),
+            batch: String::new(),
             since: format!("2026-01-01T02:00:0{number}Z"),
             by: "root".to_owned(),
         }
@@ -233,6 +260,21 @@ mod tests {
         ] {
             assert!(doc.take(&other).is_err(), "{other}");
         }
+    }
+
+    #[test]
+    fn only_the_members_of_one_batch_share_it() {
+        let member = |number, batch: &str| Holder { batch: batch.to_owned(), ..holder(number, "roll") };
+        let Ok(Some(doc)) = held(&[member(1, "r/2")]).take(&member(2, "r/2")) else { panic!("not taken") };
+        let doc = LockDoc::parse(doc.render().as_bytes()).expect("a lock");
+        assert_eq!(doc.seen("machine2", &NodeName::new("kafkanode2")), LockSeen::Ours);
+        assert_eq!(doc.take(&member(2, "r/2")), Ok(None));
+        for other in [member(3, "r/4"), holder(3, "reboot"), holder(1, "reboot"), holder(2, "reboot")] {
+            assert!(doc.take(&other).is_err(), "{other}");
+            assert!(LockDoc { slots: 9, ..doc.clone() }.take(&other).is_err(), "{other}");
+        }
+        assert!(held(&[holder(1, "reboot")]).take(&member(2, "r/2")).is_err());
+        assert_eq!(held(&[member(1, "r/2")]).take(&member(1, "")), Ok(Some(held(&[member(1, "")]))));
     }
 
     #[test]

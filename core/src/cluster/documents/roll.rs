@@ -2,8 +2,10 @@
 //! and the rules for changing it. A "step" is the restart, reboot or reload of one node.
 //!
 //! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The
-//! turn of a node comes when all nodes before it are done. So a node that fails, or never reports that it is done,
-//! stops the roll for all nodes after it. `supervisor` performs the step; `store` writes the document safely.
+//! turn of a node comes when all nodes before its batch are done. So a node that fails, or never reports that it is
+//! done, stops the roll for all nodes after it. `supervisor` performs the step; `store` writes the document safely.
+
+mod batches;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -19,7 +21,9 @@ use super::json::{self, ParseError, check_length, check_name};
 const MAX_STEPS: usize = 255;
 const WHAT: &str = "the rolling restart";
 /// The format version while a pause is planned.
-const LATEST_FORMAT: u64 = 2;
+const FORMAT_WITH_PAUSE: u64 = 2;
+/// The format version of an unfinished roll with batches.
+const LATEST_FORMAT: u64 = 3;
 /// In place of a person's name in the state of a roll that has paused as planned.
 const PAUSE_OPTION: &str = "--pause-after-first";
 
@@ -112,6 +116,9 @@ pub struct Step {
     /// The roles whose JVMs may run differently from this step on; `None` if the node has not told.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changes: Option<Vec<Role>>,
+    /// It is in one batch with the step before it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_with_previous: bool,
 }
 
 /// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
@@ -168,8 +175,10 @@ impl RollDoc {
     }
 
     pub fn render(&self) -> String {
-        if self.pause_after_first.is_some() && !self.is_over() {
+        if self.has_batches() && !self.is_over() {
             json::render_as(LATEST_FORMAT, self)
+        } else if self.pause_after_first.is_some() && !self.is_over() {
+            json::render_as(FORMAT_WITH_PAUSE, self)
         } else {
             json::render(self)
         }
@@ -187,6 +196,7 @@ impl RollDoc {
                     release: None,
                     services: Vec::new(),
                     changes: None,
+                    is_with_previous: false,
                 });
             }
         }
@@ -271,18 +281,18 @@ impl RollDoc {
                 services: step.services.clone(),
                 caution: self.caution(index),
             },
-            StepState::Waiting if self.state == RollState::Running && self.all_done(index) => {
+            StepState::Waiting if self.state == RollState::Running && self.has_turn(index) => {
                 RollTask::Begin { id: self.id.clone(), verb: self.verb, services: step.services.clone() }
             }
             StepState::Waiting | StepState::Done { .. } | StepState::Failed { .. } => RollTask::Rest,
         }
     }
 
-    /// The first node that changes a role has the full caution, so later nodes with that role need not.
+    /// The first node that changes a role has the full caution, so later batches with that role need not.
     fn caution(&self, index: usize) -> Caution {
-        let mut steps = self.steps.iter().take(index + 1).map(|step| step.changes.as_ref());
-        let own = steps.next_back().flatten();
-        let tried = Vec::from_iter(steps.flatten().flatten());
+        let own = self.steps.get(index).and_then(|step| step.changes.as_ref());
+        let earlier = self.steps.iter().take(self.batch_around(index).start);
+        let tried = Vec::from_iter(earlier.filter_map(|step| step.changes.as_ref()).flatten());
         let is_tried = own.is_some_and(|roles| roles.iter().all(|role| tried.contains(&role)));
         // In a migration, a reload starts and restarts controllers.
         let has_release = self.steps.get(index).is_some_and(|step| step.release.is_some());
@@ -501,7 +511,8 @@ impl RollDoc {
     }
 
     fn step_line(&self, index: usize, step: &Step, now: &str) -> String {
-        let earlier = self.steps.iter().take(index).find(|step| !matches!(step.state, StepState::Done { .. }));
+        let batch = self.batch_around(index);
+        let earlier = self.steps.iter().take(batch.start).find(|step| !matches!(step.state, StepState::Done { .. }));
         let state = match &step.state {
             StepState::Waiting => match (&self.state, earlier) {
                 (RollState::Running, None) => "next, not started yet".to_owned(),
@@ -515,7 +526,10 @@ impl RollDoc {
             StepState::Done { at, .. } => format!("done at {}", with_age(at, now)),
             StepState::Failed { reason, at } => format!("failed at {}: {reason}", with_age(at, now)),
         };
-        format!("{}: {state}", step.node)
+        match self.steps.get(batch.start) {
+            Some(first) if batch.start < index => format!("{} (together with {}): {state}", step.node, first.node),
+            Some(_) | None => format!("{}: {state}", step.node),
+        }
     }
 
     fn step(&self, node: &NodeName) -> Option<(usize, &Step)> {
@@ -528,7 +542,7 @@ impl RollDoc {
 
     fn may_begin(&self, index: usize) -> Result<(), String> {
         match &self.state {
-            RollState::Running if self.all_done(index) => Ok(()),
+            RollState::Running if self.has_turn(index) => Ok(()),
             RollState::Running => {
                 Err("this node must wait until the earlier nodes are done; see kafka-node roll status".to_owned())
             }
@@ -848,7 +862,7 @@ mod tests {
         let good = plan(2).render();
         let twice = "{\"is\":\"waiting\",\"node\":\"kafkanode1\"}";
         for (from, to) in [
-            ("\"v\":1", "\"v\":3"),
+            ("\"v\":1", "\"v\":4"),
             ("\"restart\"", "\"explode\""),
             ("\"running\"", "\"walking\""),
             ("\"waiting\"", "\"dancing\""),

@@ -43,6 +43,9 @@ pub struct Workflow<S> {
     /// The index of the stage whose rolling restart waits for a person after its first node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_after_first: Option<usize>,
+    /// How many brokers may restart together; `None` for one at a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub together: Option<usize>,
 }
 
 /// The error of a task that a node repeats.
@@ -71,6 +74,7 @@ impl<S> Workflow<S> {
             obstacle: None,
             is_tentative: false,
             pause_after_first: None,
+            together: None,
         }
     }
 

@@ -4,6 +4,9 @@ use crate::model::{NodeName, QuorumRole};
 
 use super::verdict::{BrokerSeen, ClusterSnapshot, MemberState};
 
+/// The reason for the place of most nodes.
+pub const HEALTHY: &str = "it is healthy, so it restarts in the order of the configuration";
+
 /// The order of a rolling restart for `nodes`, which are in the order of the configuration, with the reason for each
 /// position.
 ///
@@ -17,8 +20,21 @@ pub fn order(view: &ClusterSnapshot, nodes: &[NodeName]) -> Vec<(NodeName, Strin
     placed.into_iter().map(|((_, why), node)| (node, why)).collect()
 }
 
+/// In the order of the turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Unhealthy,
+    Usual,
+    LeadsQuorum,
+    Controller,
+}
+
+pub(super) fn rank(view: &ClusterSnapshot, node: &NodeName) -> Rank {
+    rank_and_reason(view, node).0
+}
+
 /// The rank of a node, and the first reason that applies.
-fn rank_and_reason(view: &ClusterSnapshot, node: &NodeName) -> (u8, String) {
+fn rank_and_reason(view: &ClusterSnapshot, node: &NodeName) -> (Rank, String) {
     let broker = view.brokers.iter().find(|broker| broker.node == *node);
     let member = view.members.iter().find(|member| member.node == *node).map(|member| member.state);
     let presence = view.nodes.iter().find(|other| other.node == *node).map(|other| &other.presence);
@@ -38,19 +54,19 @@ fn rank_and_reason(view: &ClusterSnapshot, node: &NodeName) -> (u8, String) {
         (.., Some(Some(presence))) if !presence.healthy => format!("it is unhealthy: {}", presence.status),
         _ if broker.is_some_and(|broker| Some(broker.broker) == view.controller) => {
             return (
-                3,
+                Rank::Controller,
                 "last, because its broker is the active controller: then the controller moves only once".to_owned(),
             );
         }
         (_, _, Some(MemberState::Serving { role: QuorumRole::Leader, .. }), _) => {
             return (
-                2,
+                Rank::LeadsQuorum,
                 "after the followers, because it leads the quorum: then only one election is needed".to_owned(),
             );
         }
         _ => {
-            return (1, "it is healthy, so it restarts in the order of the configuration".to_owned());
+            return (Rank::Usual, HEALTHY.to_owned());
         }
     };
-    (0, format!("first, because {problem}"))
+    (Rank::Unhealthy, format!("first, because {problem}"))
 }

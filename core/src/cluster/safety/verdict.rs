@@ -14,8 +14,8 @@ use crate::cluster::documents::json::{self, ParseError};
 use crate::cluster::documents::presence::PresenceSeen;
 use crate::config::Config;
 use crate::model::{
-    ALL_POWER_OFF, BrokerId, Counted, Denial, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role, SafetyMessage,
-    SafetyOutcome, SafetyRemark,
+    ALL_POWER_OFF, BrokerId, Counted, Denial, Departure, MOST_NAMED, NodeName, PartitionSeen, QuorumRole, Role,
+    SafetyMessage, SafetyOutcome, SafetyRemark,
 };
 
 /// The longest text accepted from the child process: ten partitions with topic names of 249 characters, and some
@@ -173,6 +173,20 @@ impl SafetyPolicy {
             powers_off,
         }
     }
+
+    pub fn of_departure(config: &Config, departure: &Departure) -> SafetyPolicy {
+        let is_step = matches!(departure, Departure::Step(_));
+        SafetyPolicy { is_step, ..SafetyPolicy::of(config, *departure == Departure::PowerOff) }
+    }
+}
+
+/// The other nodes of a batch; none for a node that stops alone.
+#[derive(Debug, Default)]
+pub(super) struct Company {
+    /// They count as gone.
+    pub members: Vec<NodeName>,
+    /// Those of them that may be down already.
+    pub excused: Vec<NodeName>,
 }
 
 /// Whether it is safe to stop the node: it is if there are no denials.
@@ -244,6 +258,11 @@ const MOST_BEHIND: u32 = 1_000;
 /// nodes the answer is always yes: the person who gave the order has decided. That ends when a node has started again.
 /// The answer is also yes if all machines are powering off, for example in a power cut: then no other node needs this one.
 pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
+    judge_in_company(view, policy, &Company::default())
+}
+
+/// [`judge`] for a node that stops together with others.
+pub(super) fn judge_in_company(view: &ClusterSnapshot, policy: &SafetyPolicy, company: &Company) -> Verdict {
     if let Some(order) = &view.cluster_stop
         && !view.is_cluster_stop_over
     {
@@ -262,9 +281,10 @@ pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
     verdict.denials.extend(unread);
     let more = view.unread.len().saturating_sub(MOST_NAMED);
     verdict.deny([(more > 0, Denial::ViewUnread { what: format!("{more} more errors") })]);
-    brokers(view, policy, &mut verdict);
-    ensemble(view, policy, &mut verdict);
-    supervisors(&nodes, policy, &mut verdict);
+    brokers(view, policy, company, &mut verdict);
+    ensemble(view, policy, company, &mut verdict);
+    let staying = Vec::from_iter(nodes.into_iter().filter(|other| !company.excused.contains(&other.node)));
+    supervisors(&staying, policy, &mut verdict);
     verdict.remarks.extend(view.damaged.iter().map(|text| SafetyRemark::DocumentDamaged { text: text.clone() }));
     verdict
 }
@@ -272,8 +292,14 @@ pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy) -> Verdict {
 /// Checks brokers and partitions: how many in-sync replicas each partition would have without this node, and whether
 /// all replicas on other nodes are in sync. This node's own replicas may be out of sync, because an unhealthy node
 /// restarts first. Leaders do not matter: a controlled shutdown moves them.
-fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
-    let missing = |broker: &&BrokerSeen| broker.node != policy.node && !broker.registered;
+fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, company: &Company, verdict: &mut Verdict) {
+    let with_own = |nodes: &[NodeName]| -> BTreeSet<BrokerId> {
+        let others = view.brokers.iter().filter(|it| nodes.contains(&it.node));
+        others.map(|it| it.broker).chain(policy.broker).collect()
+    };
+    let gone = with_own(&company.members);
+    let excused = with_own(&company.excused);
+    let missing = |it: &&BrokerSeen| it.node != policy.node && !company.excused.contains(&it.node) && !it.registered;
     let nodes: Vec<NodeName> = view.brokers.iter().filter(missing).map(|broker| broker.node.clone()).collect();
     let (mut offline, mut under_replicated, mut reassigning) =
         (Counted::default(), Counted::default(), Counted::default());
@@ -282,20 +308,21 @@ fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict)
     for (topic, partition) in view.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
         let named = || format!("{}-{}", topic.name, partition.index);
         let PartitionSeen { replicas, in_sync, .. } = partition;
-        if partition.leader.is_none() && (replicas.is_empty() || !replicas.iter().all(is_ours)) {
+        if partition.leader.is_none() && (replicas.is_empty() || !replicas.iter().all(|it| excused.contains(it))) {
             offline.add(named());
         }
-        if replicas.iter().any(|broker| !is_ours(broker) && !in_sync.contains(broker)) {
+        if replicas.iter().any(|broker| !excused.contains(broker) && !in_sync.contains(broker)) {
             under_replicated.add(named());
         }
         if partition.reassigning {
             reassigning.add(named());
         }
-        if replicas.iter().any(is_ours) {
+        if replicas.iter().any(|broker| gone.contains(broker)) {
+            let is_hosted = replicas.iter().any(is_ours);
             // Count each broker once, even if the reply has duplicates.
             let replicas: BTreeSet<&BrokerId> = replicas.iter().collect();
             let left: BTreeSet<&BrokerId> =
-                in_sync.iter().filter(|broker| !is_ours(broker) && replicas.contains(broker)).collect();
+                in_sync.iter().filter(|broker| !gone.contains(broker) && replicas.contains(broker)).collect();
             let (replicas, left) = (count(&replicas), count(&left));
             // With Kafka's default `min.insync.replicas` of 1, a topic with three replicas could otherwise drop to one
             // copy, and only luck would make it complete again.
@@ -305,7 +332,9 @@ fn brokers(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict)
                 // This partition can never meet the requirement. Without this exception, topics with one or two
                 // replicas, or with min.insync.replicas equal to the number of replicas, would block every reboot
                 // forever.
-                no_spare.add(named());
+                if is_hosted {
+                    no_spare.add(named());
+                }
             } else if left < needed {
                 under_min_isr.add(format!("{} ({left} left, {needed} needed)", named()));
             }
@@ -334,14 +363,15 @@ fn count(brokers: &BTreeSet<&BrokerId>) -> u32 {
 /// The view has the reply of each member itself, because a leader notices late that a follower has stopped. A member
 /// that does not respond counts as down. That alone does not block the stop while the others have a majority, because
 /// an ensemble of five tolerates it. This node's own member may be the unhealthy one.
-fn ensemble(view: &ClusterSnapshot, policy: &SafetyPolicy, verdict: &mut Verdict) {
+fn ensemble(view: &ClusterSnapshot, policy: &SafetyPolicy, company: &Company, verdict: &mut Verdict) {
     let voters: Vec<&MemberSeen> =
         view.members.iter().filter(|it| it.votes && it.state.role() != Some(QuorumRole::Observer)).collect();
-    if !voters.iter().any(|member| member.node == policy.node) {
-        // This node has no vote, so the quorum does not need it.
+    let is_gone = |member: &MemberSeen| member.node == policy.node || company.members.contains(&member.node);
+    if !voters.iter().any(|member| is_gone(member)) {
+        // No vote goes away, so the quorum does not matter.
         return;
     }
-    let others = || voters.iter().copied().filter(|member| member.node != policy.node);
+    let others = || voters.iter().copied().filter(|member| !is_gone(member));
     let named = |which: &dyn Fn(&MemberState) -> bool| -> Vec<NodeName> {
         others().filter(|member| which(&member.state)).map(|member| member.node.clone()).collect()
     };

@@ -396,8 +396,9 @@ impl Upgrade {
 
     /// What will happen, as text for the question to the operator.
     pub fn plan_text(&self) -> String {
+        let pace = self.together.map_or("one node".to_owned(), |most| format!("up to {most} nodes"));
         let mut text =
-            format!("from {} to {}, one node at a time, when the safety check allows it:\n", self.from, self.to);
+            format!("from {} to {}, {pace} at a time, when the safety check allows it:\n", self.from, self.to);
         let (order, mut next): (Vec<NodeName>, _) =
             (self.nodes.iter().map(|progress| NodeName::new(&progress.node)).collect(), self.clone());
         for (number, stage) in self.stages.iter().enumerate() {
@@ -608,6 +609,22 @@ impl Upgrade {
             *last = next.after(last);
         }
         steps
+    }
+
+    /// The nodes whose brokers may restart together in the next stage, if the nodes have this `order`.
+    pub fn brokers_for_batches(&self, order: &[NodeName], is_broker: impl Fn(&str) -> bool) -> Vec<NodeName> {
+        let mut steps = self.steps(order);
+        // That node begins the next stage too, which needs all other nodes on the new release.
+        if self.merged_stage(self.done).is_some() {
+            steps.pop();
+        }
+        let may_batch = |(node, runs): &(NodeName, Release)| is_broker(node.as_str()) && runs.phase().is_none();
+        match self.stage() {
+            Some(Stage::Release(_) | Stage::Protocol(_)) => {
+                steps.into_iter().filter(may_batch).map(|it| it.0).collect()
+            }
+            Some(Stage::Migration(_) | Stage::Documents | Stage::Features(_)) | None => Vec::new(),
+        }
     }
 
     /// How the nodes enter the next stage, which has these steps.

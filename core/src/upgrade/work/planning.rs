@@ -33,6 +33,8 @@ pub struct Request {
     pub fast: bool,
     pub through: bool,
     pub pause_after_first: bool,
+    /// How many brokers may restart together; `None` for one at a time.
+    pub together: Option<usize>,
     /// A person begins each step that cannot be undone, in place of the timer.
     pub pause_before_finish: bool,
     /// No person reads the plan, and none has asked to repeat an aborted upgrade.
@@ -224,6 +226,7 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
         return Err(Refusal::Undone { to: undone.to_owned() }.into());
     }
     planned.upgrade.examined.clone_from(&request.examined);
+    planned.upgrade.together = request.together;
     add_waits(&request, known, &mut planned);
     let upgrade = &planned.upgrade;
     let nodes = upgrade.nodes.iter().map(|it| it.node.clone());

@@ -20,6 +20,7 @@ fn holder() -> impl Strategy<Value = Holder> {
         boot,
         reason,
         roll,
+        batch: String::new(),
         since: since.to_string(),
         by: "root".to_owned(),
     })
@@ -68,6 +69,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
                     release: None,
                     services: Vec::new(),
                     changes: None,
+                    is_with_previous: false,
                 })
                 .collect();
             RollDoc {
@@ -146,6 +148,7 @@ proptest! {
         let named = |text: &str| text.to_owned();
         let asking = Holder {
             machine: named("m"), node: named("n"), boot: words.clone(), reason, roll: named(""), since: named(""), by,
+            batch: named(""),
         };
         let Ok(Some(lock)) = LockDoc::free().take(&asking) else { panic!("not taken") };
         prop_assert!(LockDoc::parse(lock.render().as_bytes()).is_ok());

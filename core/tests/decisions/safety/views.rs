@@ -61,10 +61,10 @@ fn every_view_has_its_verdict() {
 fn every_code_of_the_judge_has_a_view() {
     let all: String = files().iter().map(|path| std::fs::read_to_string(path).expect("readable")).collect();
     let expected: Vec<&str> = all.lines().filter_map(|line| line.strip_prefix("=> ")).collect();
-    // Another node's lock, and problems of this node itself, are not part of the view.
+    // Another node's lock, a batch, and problems of this node itself, are not part of the view.
     for code in codes_of(include_str!("../../../src/model/denial.rs"), "Denial")
         .into_iter()
-        .filter(|code| !["lock-taken", "leaving"].contains(code))
+        .filter(|code| !["lock-taken", "batch-split", "leaving"].contains(code))
     {
         assert!(expected.iter().any(|line| line.split(" say ").next().is_some_and(|l| l.contains(code))), "{code}");
     }

@@ -103,6 +103,7 @@ impl Driver {
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,
+            roll_seen: Box::default(),
             actions_off: Vec::new(),
             are_switches_unproven: false,
             watchdog_off: None,

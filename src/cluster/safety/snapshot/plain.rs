@@ -42,7 +42,7 @@ pub(crate) async fn check_safety(config: &Config, store: &Store, powers_off: boo
     let mut verdict = judge(&view, &SafetyPolicy::of(config, powers_off));
     // `add_shared` has reported a store that does not respond.
     if shared.document(LOCK).is_ok() {
-        add_lock(&mut verdict, config, None, shared.parsed(LOCK, LockDoc::parse));
+        add_lock(&mut verdict, config, None, "", shared.parsed(LOCK, LockDoc::parse));
     }
     verdict.remarks.push(remark(config, |name| view.nodes.iter().any(|it| it.node == *name && it.presence.is_some())));
     verdict

@@ -3,6 +3,7 @@
 //!
 //! The census asks as a client would. It reads no setting: a broker that has forgotten its retention still reports it.
 
+mod batches;
 mod disks;
 mod pastes;
 #[path = "../../../support/subcommands.rs"]
@@ -52,7 +53,7 @@ fn drop_in(bed: &Bed, name: &str, text: &str) {
     fs::write(bed.config().with_file_name(format!("conf.d/{name}.toml")), text).expect("a drop-in");
 }
 
-/// The past of a cluster with one or two brokers.
+/// The past of a cluster. Its records are on the first two brokers.
 pub struct Past {
     clients: JavaClients,
     stored: Stored,

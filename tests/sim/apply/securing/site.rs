@@ -16,6 +16,7 @@ use kafka_node_core::cluster::documents::error::DocumentError;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::safety::batches::{Batches, Together};
 use kafka_node_core::config::security::SecurityPhase;
 use kafka_node_core::membership::moves::{Decision, Effect, Mode, Moving, Scope};
 use kafka_node_core::membership::placement::{Broker, Goal, Layout};
@@ -52,11 +53,11 @@ impl Site for Link<World> {
         panic!("each setting here needs a restart")
     }
 
-    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>) -> Vec<NodeName> {
+    async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {
         self.step().await;
         let mut order = nodes.to_vec();
         order.rotate_left(self.world.borrow_mut().rng.below(nodes.len() as u64) as usize);
-        order
+        Batches::one_at_a_time(&order)
     }
 
     async fn act(

@@ -13,7 +13,7 @@ use crate::broker_id;
 use crate::clock::{Time, to_duration};
 use crate::nodes::schedule::{NewPartition, Retention};
 
-pub const MOST_NODES: usize = 5;
+pub const MOST_NODES: usize = 6;
 
 /// By node.
 pub type Sessions = [Option<SessionId>; MOST_NODES];

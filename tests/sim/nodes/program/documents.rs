@@ -4,6 +4,8 @@
 use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
 use kafka_node_core::cluster::documents::presence::{OnlineNode, PresenceSeen};
 use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::safety::batches::{self, Together};
+use kafka_node_core::cluster::safety::roll_order::order;
 use kafka_node_core::cluster::store::presences::LASTS;
 use kafka_node_core::model::{
     ChallengeOutcome, MarkOutcome, NodeFacts, Presence, Remedy, RollTask, RollVerb, RunId, SharedOutcome, SharedState,
@@ -67,9 +69,10 @@ impl World {
                 self.publish(node, presence);
                 Event::SharedState { ask, outcome: SharedOutcome::Seen(self.shared_state(node)) }
             }
-            Probe::Lock { ask, reason, roll } => {
+            Probe::Lock { ask, reason, roll, batch } => {
                 let (reason, by) = (reason.to_owned(), "kafka-node".to_owned());
-                let holder = Holder { machine, node: own.to_string(), boot, reason, roll, since: EPOCH.into(), by };
+                let holder =
+                    Holder { machine, node: own.to_string(), boot, reason, roll, batch, since: EPOCH.into(), by };
                 let outcome = match documents.lock.take(&holder) {
                     Ok(changed) => {
                         documents.lock = changed.unwrap_or_else(|| documents.lock.clone());
@@ -106,6 +109,15 @@ impl World {
             let id = self.unique().to_string();
             self.documents.roll = Some(RollDoc::plan(&id, verb, "root", "", "", self.all().map(name).collect()));
         }
+    }
+
+    pub fn begin_roll_together(&mut self, verb: RollVerb, most: usize) {
+        let view = self.snapshot(0);
+        let brokers = Vec::from_iter(self.all().map(name));
+        let order = Vec::from_iter(order(&view, &brokers).into_iter().map(|(node, _)| node));
+        let turns = batches::plan(&self.hosts[0].config, &view, &order, &Together { most, brokers });
+        let roll = RollDoc::plan(&self.unique().to_string(), verb, "root", "", "", turns.order());
+        self.documents.roll = Some(roll.in_batches(&turns.batches));
     }
 
     /// With KRaft, a removal only reads the token.
@@ -196,6 +208,7 @@ impl World {
         SharedState {
             lock: self.documents.lock.seen(&machine, &own),
             roll: self.documents.roll.as_ref().map_or(RollTask::Rest, |roll| roll.task_of(&own, &boot, &life)),
+            roll_seen: Box::new(self.documents.roll.as_ref().map(|roll| roll.seen_by(&own)).unwrap_or_default()),
             cluster_stop: None,
             witnesses: self.all().filter(|other| *other != node).filter_map(witness).collect(),
             upgrade: None,

@@ -3,14 +3,15 @@
 
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::cluster::safety::absence::{judge_absence, need_of_quorum, need_of_roll};
+use kafka_node_core::cluster::safety::batches;
 use kafka_node_core::cluster::safety::failover::judge_failover;
 use kafka_node_core::cluster::safety::verdict::{
     self, BrokerSeen, ClusterSnapshot, MemberSeen, MemberState, NodeSeen, SafetyPolicy, TopicSeen,
 };
 use kafka_node_core::model::{
-    Automatic, BrokerOutcome, DeviceActivity, DiskTrial, EnsembleView, FenceOutcome, InSyncOutcome, MachineAnswer,
-    Need, NodeName, OthersSeen, PartitionSeen, Partitions, PeerView, ProcessState, Progress, QuorumAnswer,
-    RegistrationOutcome, Role, SessionId, StalledDirectory, SystemOutcome, VoteOutcome,
+    Automatic, BrokerOutcome, Denial, Departure, DeviceActivity, DiskTrial, EnsembleView, FenceOutcome, InSyncOutcome,
+    MachineAnswer, Need, NodeName, OthersSeen, PartitionSeen, Partitions, PeerView, ProcessState, Progress,
+    QuorumAnswer, RegistrationOutcome, Role, SafetyOutcome, SessionId, StalledDirectory, SystemOutcome, VoteOutcome,
 };
 use kafka_node_core::node::{Input, Reading};
 use kafka_node_core::supervisor::policy::MACHINE_LIMIT;
@@ -108,9 +109,8 @@ impl World {
                 Event::Takeover { ask, outcome: judge_failover(&self.snapshot(node), broker, &[]) }
             }
             Probe::Others { ask } => Event::Others { ask, seen: self.look_at_others(node, delay) },
-            Probe::Safety { ask, powers_off, is_step, .. } => {
-                let policy = SafetyPolicy { is_step, ..SafetyPolicy::of(&self.hosts[node].config, powers_off) };
-                Event::Safety { ask, outcome: verdict::judge(&self.snapshot(node), &policy).outcome() }
+            Probe::Safety { ask, departure, .. } => {
+                Event::Safety { ask, outcome: self.check_safety(node, &departure)? }
             }
             Probe::System { ask } if self.hosts[node].is_shutting_down => {
                 Event::System { ask, outcome: SystemOutcome::GoingDown { powers_off: false } }
@@ -129,6 +129,25 @@ impl World {
             }
             _ => return Ok(probe.unanswered("no response")),
         }))
+    }
+
+    fn check_safety(&mut self, node: usize, departure: &Departure) -> Result<SafetyOutcome, Broken> {
+        let policy = SafetyPolicy::of_departure(&self.hosts[node].config, departure);
+        let Some(batch) = departure.batch() else { return Ok(verdict::judge(&self.snapshot(node), &policy).outcome()) };
+        let verdict = batches::judge(&self.snapshot(node), &policy, batch, &self.documents.lock);
+        if verdict.denials.iter().any(|denial| matches!(denial, Denial::BatchSplit { .. })) {
+            self.counts.reached.insert("split a batch");
+        }
+        let holders = &self.documents.lock.holders;
+        let down = Vec::from_iter(holders.iter().map(|holder| self.index_of(&NodeName::new(&holder.node))));
+        if verdict.allows() && down.contains(&node) {
+            hold!(no_batch_takes_the_quorum(self.cluster.voters, &down));
+            let brokers = Vec::from_iter(down.into_iter().map(broker_id));
+            for partition in self.image().into_iter().flat_map(|image| &image.partitions) {
+                hold!(no_batch_takes_a_partition_below_its_minimum(&partition.state, partition.min_in_sync, &brokers));
+            }
+        }
+        Ok(verdict.outcome())
     }
 
     fn index_of(&self, other: &NodeName) -> usize {

@@ -1,5 +1,6 @@
 //! The tests of the world of whole nodes.
 
+mod batches;
 mod flaws;
 mod full_disks;
 mod lost_disk_schedules;

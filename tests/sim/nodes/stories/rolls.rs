@@ -4,7 +4,8 @@ use kafka_node_core::cluster::documents::roll::{RollState, StepState};
 use kafka_node_core::model::RollVerb;
 
 use crate::clock::{MIN, SEC, Time};
-use crate::nodes::schedule::Step::{KillBroker, Pass, Reboot, Reload, Roll};
+use crate::nodes::schedule::Halt;
+use crate::nodes::schedule::Step::{Down, KillBroker, Pass, Reboot, Reload, Roll, SlowRecovery};
 use crate::nodes::world::World;
 
 use super::maintenance::{clusters_with, longest_stand};
@@ -93,6 +94,19 @@ fn after_a_crash_on_another_node_each_step_is_watched_for_a_minute() {
         time_until(&mut world, |world| steps(world)[2] != StepState::Waiting);
         assert!(time_until_done(&mut world, 2) >= MIN, "{world}");
         assert_eq!(world.documents.roll.as_ref().map(|it| &it.state), Some(&RollState::Done));
+    }
+}
+
+#[test]
+fn a_crash_that_heals_during_a_slow_step_is_not_forgotten() {
+    for fault in [KillBroker(0), Down(0, Halt::Crash, SEC)] {
+        for mut world in rolling("", RollVerb::Restart) {
+            world.go(&[SlowRecovery(1, 3 * MIN)]);
+            time_until(&mut world, |world| steps(world)[1] != StepState::Waiting);
+            world.go(&[Pass(20 * SEC), fault.clone()]);
+            time_until(&mut world, |world| steps(world)[2] != StepState::Waiting);
+            assert!(time_until_done(&mut world, 2) >= MIN, "{world}");
+        }
     }
 }
 

@@ -117,7 +117,7 @@ public class Past {
         List.of("weeks", "later", "orders", "expiring", "throttled").forEach(name -> topics.add(new NewTopic(name, spread)));
         topics.add(new NewTopic("single", Map.of(0, List.of(1), 1, List.of(1))));
         topics.add(new NewTopic("months", spread).configs(Map.of("retention.ms", "" + Duration.ofDays(90).toMillis(), "max.message.bytes", "20000")));
-        topics.add(new NewTopic("forever", spread).configs(Map.of("retention.ms", "-1", "min.insync.replicas", "" + brokers)));
+        topics.add(new NewTopic("forever", spread).configs(Map.of("retention.ms", "-1", "min.insync.replicas", "" + Math.min(brokers, 2))));
         topics.add(new NewTopic("compacted", spread).configs(Map.of("cleanup.policy", "compact", "segment.ms", "600000", "min.cleanable.dirty.ratio", "0.01")));
         try (Admin admin = admin()) {
             Set<String> existing = admin.listTopics().names().get();
@@ -251,7 +251,7 @@ public class Past {
     /** A consumer sees only the leaders, but a follower deletes by its own retention. */
     static String compareReplicas(String topic) throws Exception {
         Map<Integer, List<Long>> sizes = sizes(topic);
-        return sizes.values().stream().allMatch(it -> it.equals(Collections.nCopies(brokers, it.get(0)))) ? "equal" : "bytes " + sizes;
+        return sizes.values().stream().allMatch(it -> it.equals(Collections.nCopies(Math.min(brokers, 2), it.get(0)))) ? "equal" : "bytes " + sizes;
     }
 
     static String offsets() throws Exception {

@@ -58,7 +58,11 @@ pub fn unpack(bed: &Bed, Release(version, variable): Release) {
 impl Tour {
     /// Two brokers, of which the first has the quorum too: ZooKeeper with Kafka 2.6, else a controller in its JVM.
     pub fn begin(net: &str, release: Release, access: Access) -> Tour {
-        let mut bed = Bed::in_memory(net, 2, JAVA_17, "[reboot]\nsettle = '0s'\n").with_one_member();
+        Tour::on(Bed::in_memory(net, 2, JAVA_17, "[reboot]\nsettle = '0s'\n").with_one_member(), release, access)
+    }
+
+    /// The same on the nodes of `bed`, which have not started yet.
+    pub fn on(mut bed: Bed, release: Release, access: Access) -> Tour {
         let home = bed.config().with_file_name("kafka");
         unpack(&bed, release);
         symlink(format!("kafka-{}", release.0), &home).expect("a link");
@@ -111,7 +115,7 @@ impl Tour {
     pub fn end(self, more: &[Meeting]) {
         let Tour { past, mut bed } = self;
         past.finish(&bed, more);
-        [2, 1].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
+        bed.nodes().rev().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
         assert_nothing_left(&bed);
     }
 

@@ -28,7 +28,7 @@ impl Tour {
         self.follow_advice_and_restart(&said, to);
     }
 
-    fn provide(&self, release: Release) {
+    pub(super) fn provide(&self, release: Release) {
         unpack(&self.bed, release);
         self.bed.nodes().for_each(|n| archives::link(&self.bed.load(n).expect("valid"), true));
     }

@@ -1,0 +1,72 @@
+//! The batches of a rolling restart: runs of steps whose turn comes at the same time. Without `--together`, each step is
+//! a batch of its own. `cluster::safety::batches` chooses them.
+
+use std::ops::Range;
+
+use crate::model::{Batch, NodeName, RollSeen};
+
+use super::{RollDoc, RollState, Step, StepState};
+
+impl RollDoc {
+    /// The same roll, in which neighbours go down together if they are in one of these `batches`.
+    pub fn in_batches(mut self, batches: &[Vec<NodeName>]) -> RollDoc {
+        let number = |step: &Step| batches.iter().position(|it| it.iter().any(|node| node.as_str() == step.node));
+        let mut previous = None;
+        for step in &mut self.steps {
+            let own = number(step);
+            step.is_with_previous = own.is_some() && own == previous;
+            previous = own;
+        }
+        self
+    }
+
+    pub fn has_batches(&self) -> bool {
+        self.steps.iter().any(|step| step.is_with_previous)
+    }
+
+    /// Whether all steps before the batch of the step `index` are done.
+    pub fn has_turn(&self, index: usize) -> bool {
+        self.all_done(self.batch_around(index).start)
+    }
+
+    pub fn seen_by(&self, node: &NodeName) -> RollSeen {
+        let own = self.step(node);
+        let is_down_together = |(index, step): &(usize, &Step)| {
+            matches!(step.state, StepState::Began { .. }) && self.batch_around(*index).len() > 1
+        };
+        let down_together = self.steps.iter().enumerate().filter(is_down_together);
+        let is_done = own.is_some_and(|(_, step)| matches!(step.state, StepState::Done { .. }));
+        RollSeen {
+            id: self.id.clone(),
+            batch: own.and_then(|(index, _)| self.batch_of(index)),
+            down_together: down_together.map(|(_, step)| NodeName::new(&step.node)).collect(),
+            wants_trouble_reported: is_done && !self.is_over() && !self.has_had_trouble,
+        }
+    }
+
+    fn batch_of(&self, index: usize) -> Option<Batch> {
+        let range = self.batch_around(index);
+        let will_go_down = |step: &&Step| match step.state {
+            StepState::Began { .. } => true,
+            StepState::Waiting => self.state == RollState::Running,
+            StepState::Done { .. } | StepState::Failed { .. } => false,
+        };
+        if range.len() < 2 || !will_go_down(&self.steps.get(index)?) {
+            return None;
+        }
+        let name = |step: &Step| NodeName::new(&step.node);
+        Some(Batch {
+            id: format!("{}/{}", self.id, range.start + 1),
+            earlier: self.steps[range.start..index].iter().find(will_go_down).map(name),
+            nodes: self.steps[range].iter().map(name).collect(),
+        })
+    }
+
+    /// The indexes of the steps in the batch of the step `index`.
+    pub(super) fn batch_around(&self, index: usize) -> Range<usize> {
+        let begins_batch = |at: &usize| self.steps.get(*at).is_none_or(|step| !step.is_with_previous);
+        let start = (0..=index).rev().find(begins_batch).unwrap_or(0);
+        let end = (index + 1..self.steps.len()).find(begins_batch).unwrap_or(self.steps.len());
+        start..end
+    }
+}

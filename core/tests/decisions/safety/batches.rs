@@ -1,0 +1,196 @@
+//! The batches of `--together`: their plan, their place in the document, and the safety check of a member.
+
+use kafka_node_core::cluster::documents::json;
+use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::safety::batches::{Batches, Together, judge, plan};
+use kafka_node_core::cluster::safety::roll_order::order;
+use kafka_node_core::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen};
+use kafka_node_core::config::read;
+use kafka_node_core::model::{
+    Batch, BrokerId, Caution, Denial, PartitionSeen, QuorumRole, Role, RollTask, RollVerb, StepNote, StepResult,
+    WorkCommand,
+};
+
+use super::written::{healthy, name};
+
+/// Any two brokers of different racks share a partition.
+const BY_RACKS: [&[i32]; 4] = [&[1, 2, 3], &[5, 6, 1], &[6, 4, 2], &[4, 3, 5]];
+
+fn topic(name: &str, replicas: &[&[i32]]) -> TopicSeen {
+    let partition = |(ids, index): (&&[i32], i32)| {
+        let replicas = Vec::from_iter(ids.iter().copied().map(BrokerId));
+        PartitionSeen { index, leader: Some(replicas[0]), in_sync: replicas.clone(), replicas, reassigning: false }
+    };
+    TopicSeen { name: name.to_owned(), min_insync: 2, partitions: replicas.iter().zip(0..).map(partition).collect() }
+}
+
+/// Six brokers. The last of the `voters` leads the quorum.
+fn view(voters: &[usize], topics: &[TopicSeen]) -> ClusterSnapshot {
+    let mut view = ClusterSnapshot { controller: None, topics: topics.to_vec(), ..healthy(6).view };
+    view.members.retain(|member| voters.iter().any(|number| name(*number) == member.node));
+    for member in &mut view.members {
+        let is_last = voters.last().is_some_and(|number| name(*number) == member.node);
+        let role = if is_last { QuorumRole::Leader } else { QuorumRole::Follower };
+        member.state = MemberState::Serving { role, zxid: None };
+    }
+    view
+}
+
+/// `racks` has a letter for each node, or none.
+fn planned(view: &ClusterSnapshot, racks: &str, most: usize) -> Batches {
+    let node = |id: usize| {
+        let rack = racks.chars().nth(id - 1).map(|rack| format!("properties.'broker.rack' = '{rack}'\n"));
+        let roles = if id > 3 { "roles = ['kafka']\n" } else { "" };
+        format!("[[node]]\nname = 'n{id}'\nid = {id}\n{roles}{}", rack.unwrap_or_default())
+    };
+    let config = read(&[("a".to_owned(), String::from_iter((1..=6).map(node)))], Some("n1"), &[]).expect("valid");
+    let nodes = Vec::from_iter(order(view, &Vec::from_iter((1..=6).map(name))).into_iter().map(|(node, _)| node));
+    plan(&config, view, &nodes, &Together { most, brokers: nodes.clone() })
+}
+
+#[test]
+fn three_racks_take_four_turns_with_or_without_their_names() {
+    let view = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
+    for (racks, most) in [("abcabc", 2), ("", 2), ("aabbcc", 2), ("abcabc", usize::MAX)] {
+        assert_eq!(planned(&view, racks, most).text(), "n1; n2 + n5; n4; n6 + n3", "{racks}");
+    }
+    assert_eq!(planned(&view, "abcabc", 3).notes, [""; 0]);
+    assert_eq!(planned(&view, "abcabc", 1).text(), "n1; n2; n4; n5; n6; n3");
+}
+
+#[test]
+fn racks_are_preferred_where_other_brokers_would_fit_too() {
+    let view = view(&[3], &[]);
+    assert_eq!(planned(&view, "abcabb", 3).text(), "n1; n2 + n5 + n6; n4; n3");
+}
+
+#[test]
+fn a_broker_that_fits_into_no_batch_is_the_first() {
+    let view = view(&[1, 2, 3], &[topic("t", &BY_RACKS), topic("__kafka_node", &[&[1, 2, 5]])]);
+    assert_eq!(planned(&view, "abcabc", 2).text(), "n2; n1 + n4; n5; n6 + n3");
+}
+
+#[test]
+fn an_unhealthy_broker_stays_the_first() {
+    let mut view = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
+    view.brokers[4].registered = false;
+    assert_eq!(planned(&view, "abcabc", 2).text(), "n5; n1 + n4; n2; n6 + n3");
+}
+
+#[test]
+fn what_prevents_a_batch_is_named() {
+    let careless = view(&[1, 2, 3], &[topic("t", &BY_RACKS), topic("old", &[&[2, 5], &[3, 6]])]);
+    let Batches { batches, notes } = planned(&careless, "abcabc", 2);
+    assert_eq!(batches.len(), 5);
+    assert!(notes.len() == 1 && notes[0].ends_with("these topics prevent it: old (on n6 and n3)"), "{notes:?}");
+
+    let Batches { batches, notes } = planned(&view(&[2, 3, 6], &[topic("t", &BY_RACKS)]), "abcabc", 2);
+    assert_eq!((batches.len(), notes.len()), (4, 0), "the first one is one of the two voters");
+    let Batches { batches, notes } = planned(&view(&[3], &[topic("t", &BY_RACKS)]), "abcabc", 2);
+    assert_eq!((batches.last(), notes.len()), (Some(&vec![name(3)]), 0), "the only voter goes alone");
+    let Batches { batches, notes } = planned(&view(&[2, 5], &[topic("t", &BY_RACKS)]), "abcabc", 2);
+    assert_eq!(batches[0], [name(2)], "{notes:?}");
+    let Batches { notes, .. } = planned(&view(&[2, 3], &[topic("t", &BY_RACKS)]), "abcabc", 2);
+    assert!(notes.len() == 1 && notes[0].starts_with("the quorum must keep its majority"), "{notes:?}");
+
+    let unread = ClusterSnapshot { unread: vec!["no response".to_owned()], ..view(&[1, 2, 3], &[]) };
+    let Batches { batches, notes } = planned(&unread, "abcabc", 2);
+    assert!(batches.len() == 6 && notes[0].starts_with("--together has no effect"), "{notes:?}");
+}
+
+/// The codes of the denials for `n2`, which is in a batch with `n5`.
+fn denials(view: &ClusterSnapshot, holders: &[usize], earlier: Option<usize>) -> Vec<&'static str> {
+    let policy = SafetyPolicy { node: name(2), broker: Some(BrokerId(2)), is_step: true, ..healthy(6).policy };
+    let batch = Batch { id: "r/2".to_owned(), nodes: vec![name(2), name(5)], earlier: earlier.map(name) };
+    let holder =
+        |number: &usize| Holder { node: name(*number).to_string(), batch: batch.id.clone(), ..Holder::default() };
+    let lock = LockDoc { slots: 1, holders: holders.iter().map(holder).collect() };
+    judge(view, &policy, &batch, &lock).denials.iter().map(Denial::code).collect()
+}
+
+fn without(number: usize, mut view: ClusterSnapshot) -> ClusterSnapshot {
+    let broker = view.brokers[number - 1].broker;
+    view.brokers[number - 1].registered = false;
+    view.nodes[number - 1].presence = None;
+    view.members.iter_mut().filter(|it| it.node == name(number)).for_each(|it| it.state = MemberState::Silent);
+    view.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.in_sync.retain(|it| *it != broker));
+    view
+}
+
+#[test]
+fn a_member_excuses_only_the_members_that_hold_the_lock() {
+    let healthy = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
+    assert_eq!(denials(&healthy, &[], Some(5)), [""; 0]);
+    assert_eq!(denials(&without(5, healthy.clone()), &[5], None), [""; 0]);
+    assert_eq!(
+        denials(&without(5, healthy.clone()), &[], None),
+        ["brokers-missing", "under-replicated", "nodes-absent"]
+    );
+    assert!(denials(&without(4, healthy), &[5, 4], None).contains(&"under-min-isr"));
+}
+
+#[test]
+fn a_member_counts_the_votes_of_its_whole_batch_as_gone() {
+    let five = view(&[1, 2, 4, 5, 3], &[]);
+    assert_eq!(denials(&five, &[5], None), [""; 0]);
+    assert!(denials(&without(4, five), &[], None).contains(&"no-majority"));
+    assert_eq!(denials(&view(&[2, 5, 3], &[]), &[5], None), ["batch-split"]);
+}
+
+#[test]
+fn members_that_share_a_new_partition_go_one_at_a_time() {
+    let mut shared = view(&[1, 2, 3], &[topic("late", &[&[2, 5, 1]])]);
+    assert_eq!(denials(&shared, &[2], None), [""; 0]);
+    assert_eq!(denials(&shared, &[2, 5], None), ["batch-split"]);
+    assert_eq!(denials(&shared, &[], Some(5)), ["batch-split"]);
+    shared.brokers[1].registered = false;
+    assert_eq!(denials(&shared, &[], Some(5)), [""; 0], "an unhealthy member goes first");
+}
+
+fn roll() -> RollDoc {
+    let batches = [vec![name(1)], vec![name(2), name(3)], vec![name(4)]];
+    RollDoc::plan("r", RollVerb::Restart, "root", "", "", batches.concat()).in_batches(&batches)
+}
+
+fn record(roll: &RollDoc, results: &[(usize, StepResult)]) -> RollDoc {
+    results.iter().fold(roll.clone(), |roll, (number, result)| {
+        let roll = roll.record(&name(*number), "r", result, "boot", "life", "").expect("its turn");
+        RollDoc::parse(roll.render().as_bytes()).expect("a roll")
+    })
+}
+
+fn may_begin(roll: &RollDoc) -> Vec<usize> {
+    (1..=4).filter(|number| matches!(roll.task_of(&name(*number), "boot", "life"), RollTask::Begin { .. })).collect()
+}
+
+#[test]
+fn the_turn_of_a_batch_comes_and_ends_for_all_its_members() {
+    use StepResult::{Began, Done, Failed};
+    assert_eq!(may_begin(&roll()), [1]);
+    let second = record(&roll(), &[(1, Began), (1, Done)]);
+    assert_eq!(may_begin(&second), [2, 3]);
+    assert_eq!(second.lines("")[4], "n3 (together with n2): next, not started yet");
+    assert_eq!(may_begin(&record(&second, &[(3, Began), (3, Done)])), [2]);
+    assert_eq!(may_begin(&record(&second, &[(3, Began), (2, Began), (2, Done), (3, Done)])), [4]);
+    assert_eq!(may_begin(&record(&second, &[(3, Began), (3, Failed("down".to_owned()))])), [0; 0]);
+    let pausing = RollDoc { pause_after_first: Some(WorkCommand::Roll), ..roll() };
+    let paused = record(&pausing, &[(1, Began), (1, Done)]);
+    assert_eq!((may_begin(&paused), may_begin(&paused.resume().expect("resumed"))), (vec![], vec![2, 3]));
+}
+
+#[test]
+fn each_member_is_watched_in_full_for_a_change_that_no_earlier_batch_had() {
+    let note = StepNote { roles: vec![Role::Kafka], ..StepNote::default() };
+    let begun = record(&roll(), &[(1, StepResult::Began), (1, StepResult::Done), (2, StepResult::Began)]);
+    let begun = record(&begun, &[(3, StepResult::Began)]).with_note(&name(2), &note).with_note(&name(3), &note);
+    assert!(matches!(begun.task_of(&name(3), "boot", "next"), RollTask::Finish { caution: Caution::Full, .. }));
+}
+
+#[test]
+fn the_last_release_refuses_a_roll_with_batches_until_that_is_over() {
+    let version =
+        |roll: &RollDoc| serde_json::from_str::<serde_json::Value>(&roll.render()).expect("JSON")["v"].clone();
+    assert_eq!(version(&roll()), 3);
+    assert!(json::parse::<RollDoc>(roll().abort("root").expect("aborted").render().as_bytes(), "it").is_ok());
+}
