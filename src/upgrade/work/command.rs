@@ -117,11 +117,17 @@ impl<O: Operator> Command<'_, O> {
         Err(NodeLeaves.because(format!("cannot upgrade while {} leaves: {help}", node.name)).into())
     }
 
-    /// After an abort, waits until a node that has gone back keeps its former release, so that `apply` can follow at
+    /// After an abort, waits until each node that has gone back keeps its former release, so that `apply` can follow at
     /// once. Tells the operator if that has not happened.
     pub async fn await_settled(&self) {
         let Ok((UpgradeDoc { upgrade: Some(upgrade), .. }, roll)) = read(self.store).await else { return };
-        let Some(NodeProgress { node, runs, .. }) = upgrade.unsettled_node(roll.as_ref()) else { return };
+        for progress in upgrade.unsettled_nodes(roll.as_ref()) {
+            self.await_node_settled(progress).await;
+        }
+    }
+
+    async fn await_node_settled(&self, progress: &NodeProgress) {
+        let NodeProgress { node, runs, .. } = progress;
         let _ = ask::read_documents(&self.config.paths.runtime_dir); // otherwise it reads them within 10 s
         let mut has_gone_back = false;
         let attempt = async || {

@@ -1,4 +1,4 @@
-//! What an aborted upgrade leaves to do. The node whose turn it was may have chosen the new release, although a JVM has
+//! What an aborted upgrade leaves to do. A node whose turn it was may have chosen the new release, although a JVM has
 //! gone back to the former one. Its next restart would then try the new release again.
 
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
@@ -8,23 +8,19 @@ use super::document::{NodeProgress, Upgrade};
 use super::stage::Stage;
 
 impl Upgrade {
-    /// The node whose turn it was when a change of the release was aborted. A step that has begun must end first: only
+    /// The nodes whose turn it was when a change of the release was aborted. A step that has begun must end first: only
     /// then is it known which release the node runs.
-    pub(super) fn interrupted_node(&self, roll: Option<&RollDoc>) -> Option<&NodeProgress> {
-        let roll = self.own_roll(roll).filter(|roll| matches!(roll.state, RollState::Aborted { .. }))?;
-        let step = roll.steps.get(roll.done())?;
-        match (self.stage()?, &step.state) {
-            (Stage::Release(_), StepState::Failed { .. } | StepState::Waiting) => {
-                self.nodes.iter().find(|progress| progress.node == step.node)
-            }
-            (Stage::Release(_), StepState::Began { .. } | StepState::Done { .. })
-            | (Stage::Protocol(_) | Stage::Migration(_) | Stage::Documents | Stage::Features(_), _) => None,
-        }
+    pub(super) fn interrupted_nodes(&self, roll: Option<&RollDoc>) -> Vec<&NodeProgress> {
+        let aborted = self.own_roll(roll).filter(|roll| matches!(roll.state, RollState::Aborted { .. }));
+        let (Some(roll), Some(Stage::Release(_))) = (aborted, self.stage()) else { return Vec::new() };
+        let with_turn = roll.steps.iter().enumerate().filter(|(index, _)| roll.has_turn(*index)).map(|(_, step)| step);
+        let open = with_turn.filter(|step| matches!(step.state, StepState::Failed { .. } | StepState::Waiting));
+        open.filter_map(|step| self.nodes.iter().find(|progress| progress.node == step.node)).collect()
     }
 
-    /// That node, until it has made sure that it keeps the release that it runs.
-    pub fn unsettled_node(&self, roll: Option<&RollDoc>) -> Option<&NodeProgress> {
-        self.interrupted_node(roll).filter(|progress| !progress.is_settled)
+    /// Those nodes, until each has made sure that it keeps the release that it runs.
+    pub fn unsettled_nodes(&self, roll: Option<&RollDoc>) -> Vec<&NodeProgress> {
+        self.interrupted_nodes(roll).into_iter().filter(|progress| !progress.is_settled).collect()
     }
 
     /// Whether a node returns to the release `former`. It has `chosen` this one, and its JVMs have these `releases`. If

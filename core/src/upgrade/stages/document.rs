@@ -204,7 +204,7 @@ impl Procedure for UpgradeDoc {
             return outside_of_stages(WorkKind::Link, &upgrade.id, &upgrade.to.kafka);
         }
         if let Some(upgrade) = &self.upgrade
-            && upgrade.unsettled_node(roll).is_some_and(|it| it.node == node.as_str())
+            && upgrade.unsettled_nodes(roll).iter().any(|it| it.node == node.as_str())
         {
             return outside_of_stages(WorkKind::Keep, &upgrade.id, &upgrade.to.kafka);
         }
@@ -473,7 +473,7 @@ impl Upgrade {
     /// What `node` runs at this point of the upgrade; `None` if that is not known. A node that was added since runs
     /// what all others run.
     pub fn release_of(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Release> {
-        if let Some(interrupted) = self.interrupted_node(roll).filter(|it| it.node == node.as_str()) {
+        if let Some(interrupted) = self.interrupted_nodes(roll).into_iter().find(|it| it.node == node.as_str()) {
             return Some(interrupted.runs.clone());
         }
         let step = self.own_roll(roll).and_then(|roll| roll.steps.iter().find(|step| step.node == node.as_str()));

@@ -33,10 +33,13 @@ impl Work {
         match self.kind {
             WorkKind::Check => Vec::new(),
             WorkKind::Link => vec![Task::Link],
-            WorkKind::Keep => match self.upgrade.unsettled_node(self.roll.as_ref()) {
-                Some(own) => vec![Task::Keep(own.runs.clone()), Task::Record(Change::Settled)],
-                None => Vec::new(),
-            },
+            WorkKind::Keep => {
+                let unsettled = self.upgrade.unsettled_nodes(self.roll.as_ref());
+                match unsettled.iter().find(|it| it.node == self.node.as_str()) {
+                    Some(own) => vec![Task::Keep(own.runs.clone()), Task::Record(Change::Settled)],
+                    None => Vec::new(),
+                }
+            }
             _ if self.upgrade.is_disobeyed(self.roll.as_ref()) => vec![Task::FollowOperator],
             WorkKind::Prepare => {
                 vec![Task::MakeArchives(self.upgrade.next_release().to_owned()), Task::Record(Change::Prepared)]

@@ -220,6 +220,31 @@ fn after_an_abort_the_node_that_has_gone_back_keeps_its_former_release() {
     assert!(!returns("4.4.0", &["4.4.0"]) && !returns("4.3.0", &["3.9.1"]));
 }
 
+#[test]
+fn after_an_abort_each_failed_member_of_a_batch_keeps_its_former_release() {
+    let upgrade = started(&usual(), &cluster(ACTS)).expect("a plan");
+    let roll = first_roll(&upgrade).in_batches(&[NODES.map(NodeName::new).to_vec()]);
+    let aborted = upgrade.abort("ada");
+    let failed = StepResult::Failed("it uses its former settings".to_owned());
+    let record = |roll: &RollDoc, node: &str, result: &StepResult| {
+        roll.record(&NodeName::new(node), &roll.id, result, "", "", "").expect("its turn")
+    };
+    let begun = record(&record(&roll, "n1", &StepResult::Began), "n2", &StepResult::Began);
+    for (second, keeping) in [(StepResult::Done, &NODES[..1]), (failed.clone(), &NODES[..])] {
+        let roll = record(&record(&begun, "n1", &failed), "n2", &second).abort("ada").expect("aborted");
+        for node in NODES {
+            let work = Work {
+                kind: WorkKind::Keep,
+                node: NodeName::new(node),
+                upgrade: aborted.clone(),
+                roll: Some(roll.clone()),
+            };
+            assert_eq!(!work.tasks(&[]).is_empty(), keeping.contains(&node), "{node}");
+            assert_eq!(doc(&aborted).seen_by(&work.node, Some(&roll)).is_some(), keeping.contains(&node), "{node}");
+        }
+    }
+}
+
 /// The nodes run Kafka 4.4.0 already, so only the features are left.
 fn restarted(facts: &str) -> Known {
     let mut known = cluster(facts);
