@@ -148,12 +148,14 @@ pub fn of_roll(roll: &RollDoc) -> Option<Timeline> {
     let begun = steps.iter().map(|(_, from, _)| *from).min()?;
     let end = steps.iter().map(|(_, from, to)| to.unwrap_or(*from)).max()?;
     let bars = steps.iter().enumerate().flat_map(|(place, (who, from, to))| {
-        let before = place.checked_sub(1).and_then(|before| steps.get(before)).and_then(|(.., to)| *to);
-        let pause = before.filter(|before| before < from).map(|before| Bar {
+        // The members of a batch begin and end in any order.
+        let before = steps[..place].iter().map(|(.., to)| to.unwrap_or(u64::MAX)).max();
+        let next = steps[place..].iter().map(|(_, from, _)| *from).fold(*from, u64::min);
+        let pause = before.filter(|before| *before < next).map(|before| Bar {
             who: "all".to_owned(),
             what: "nodes are up".to_owned(),
             from: before.saturating_sub(begun),
-            to: from - begun,
+            to: next - begun,
             stage: Stage::Ready,
         });
         let what =
@@ -381,6 +383,11 @@ roll of the cluster: 25.0 s from 2026-01-01T00:00:00.000Z
    +15.0 s    10.0 s  b restart until healthy
 "
         );
+
+        roll.steps = vec![done("a", 0, 10), done("b", 16, 40), done("c", 15, 25), done("d", 45, 50)];
+        let bars = of_roll(&roll).expect("a roll").bars;
+        let pauses = Vec::from_iter(bars.iter().filter(|bar| bar.who == "all").map(|bar| (bar.from, bar.to)));
+        assert_eq!(pauses, [(10_000, 15_000), (40_000, 45_000)]);
     }
 
     proptest! {

@@ -107,8 +107,12 @@ impl WorkProgress {
 
     /// A rolling restart: one step. `online` is `None` if the presences could not be read; `now` is RFC 3339.
     pub fn of_roll(roll: &RollDoc, online: Option<&[OnlineNode]>, now: &str) -> WorkProgress {
-        let end = match (&roll.state, roll.steps.last().map(|step| &step.state)) {
-            (RollState::Done, Some(StepState::Done { at, .. })) => at,
+        let ends = roll.steps.iter().filter_map(|step| match &step.state {
+            StepState::Done { at, .. } => Some(at.as_str()),
+            StepState::Waiting | StepState::Began { .. } | StepState::Failed { .. } => None,
+        });
+        let end = match (&roll.state, ends.max_by_key(|at| since_1970(at))) {
+            (RollState::Done, Some(at)) => at,
             _ if roll.is_over() => "",
             _ => now,
         };

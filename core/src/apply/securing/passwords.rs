@@ -40,7 +40,7 @@ pub(crate) fn plan(config: &Config, known: &Known, planned: &mut Planned) -> Res
             .stages
             .push((Stage::Logins { step, user: wanted.user.clone(), nodes: nodes.clone() }, reason.to_owned()));
         let restart = Stage::Restart { jvms: jvms.clone(), first: None, drains: Vec::new() };
-        planned.stages.push((restart, "one node at a time".to_owned()));
+        planned.stages.push((restart, "the step before takes effect".to_owned()));
     }
     Ok(())
 }

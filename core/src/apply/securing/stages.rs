@@ -259,7 +259,10 @@ impl Route {
     /// the new phase, and both work together.
     fn enter(&mut self, phase: SecurityPhase, direction: Direction, reason: &str) {
         self.add(Stage::Secure { phase, back: direction == Direction::Back, nodes: self.names() }, reason);
-        self.add(Stage::Restart { jvms: self.jvms.clone(), first: None, drains: Vec::new() }, "one node at a time");
+        self.add(
+            Stage::Restart { jvms: self.jvms.clone(), first: None, drains: Vec::new() },
+            "the step before takes effect",
+        );
     }
 
     fn add(&mut self, stage: Stage, reason: &str) {

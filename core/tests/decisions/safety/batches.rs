@@ -2,7 +2,7 @@
 
 use kafka_node_core::cluster::documents::json;
 use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
-use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node_core::cluster::safety::batches::{Batches, Together, judge, plan};
 use kafka_node_core::cluster::safety::roll_order::order;
 use kafka_node_core::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen};
@@ -11,6 +11,7 @@ use kafka_node_core::model::{
     Batch, BrokerId, Caution, Denial, PartitionSeen, QuorumRole, Role, RollTask, RollVerb, StepNote, StepResult,
     WorkCommand,
 };
+use kafka_node_core::report::progress::WorkProgress;
 
 use super::written::{healthy, name};
 
@@ -193,4 +194,14 @@ fn the_last_release_refuses_a_roll_with_batches_until_that_is_over() {
         |roll: &RollDoc| serde_json::from_str::<serde_json::Value>(&roll.render()).expect("JSON")["v"].clone();
     assert_eq!(version(&roll()), 3);
     assert!(json::parse::<RollDoc>(roll().abort("root").expect("aborted").render().as_bytes(), "it").is_ok());
+}
+
+#[test]
+fn a_roll_ends_with_its_latest_step() {
+    let time = |second: u32| format!("2026-01-01T00:00:{second:02}Z");
+    let mut roll = RollDoc { state: RollState::Done, since: time(0), ..roll() };
+    for (step, second) in roll.steps.iter_mut().zip([10, 20, 50, 40]) {
+        step.state = StepState::Done { at: time(second), began: String::new() };
+    }
+    assert_eq!(WorkProgress::of_roll(&roll, None, &time(59)).seconds, Some(50));
 }
