@@ -3,7 +3,8 @@
 //! # Invariants
 //! - The members of a batch share no partition, and the other voters are a majority. That is read from the cluster for
 //!   the plan, and again by each member under the lock. Racks only suggest which brokers to try together.
-//! - The first broker goes alone, and so does each node whose broker does not restart.
+//! - The first broker goes alone, and so does each node whose broker does not restart. With ZooKeeper, so do the active
+//!   controller and the leader of the quorum: the controlled shutdown of another broker needs both.
 //! - A member excuses only those members that hold the lock with it. Any other fault holds it back.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,7 +191,8 @@ impl Planner<'_> {
         for node in self.brokers.iter().copied().filter(|node| *node != first) {
             let is_open = |batch: &&mut Vec<NodeName>| {
                 let is_hinted = hint == Hint::None || self.rack(&batch[0]) == self.rack(node);
-                is_hinted && batch.len() < self.most && self.ties.fits(batch, node)
+                let may_share = !self.goes_alone(node) && !self.goes_alone(&batch[0]);
+                is_hinted && may_share && batch.len() < self.most && self.ties.fits(batch, node)
             };
             match later.iter_mut().find(is_open) {
                 Some(batch) => batch.push(node.clone()),
@@ -209,6 +211,10 @@ impl Planner<'_> {
         alone.chain(later).collect()
     }
 
+    fn goes_alone(&self, node: &NodeName) -> bool {
+        self.config.uses_zookeeper() && self.ranks[node] >= Rank::LeadsQuorum
+    }
+
     fn rack(&self, name: &NodeName) -> Option<&str> {
         let node = self.config.nodes.iter().find(|node| node.name == *name)?;
         node.properties.iter().rfind(|property| property.key == "broker.rack").map(|property| property.value.trim())
@@ -217,7 +223,7 @@ impl Planner<'_> {
     /// Names what keeps brokers apart whose batches have room. Brokers of two racks are expected to share partitions.
     fn notes(&self, batches: &[Vec<NodeName>]) -> Vec<String> {
         let later = batches.iter().filter(|batch| self.brokers.contains(&&batch[0])).skip(1);
-        let with_room = Vec::from_iter(later.filter(|batch| batch.len() < self.most));
+        let with_room = Vec::from_iter(later.filter(|batch| batch.len() < self.most && !self.goes_alone(&batch[0])));
         let has_shared_rack = pairs(&self.brokers).any(|(one, other)| self.rack(one) == self.rack(other));
         let mut apart: BTreeMap<&str, (&NodeName, &NodeName)> = BTreeMap::new();
         let mut voters: BTreeSet<&NodeName> = BTreeSet::new();
@@ -244,6 +250,13 @@ impl Planner<'_> {
         voters.iter().for_each(|node| needed.add(node));
         if !needed.is_empty() {
             notes.push(format!("the quorum must keep its majority, so its members prevent a larger batch: {needed}"));
+        }
+        let has_batch = batches.iter().any(|batch| batch.len() > 1);
+        if has_batch && self.config.uses_zookeeper() {
+            notes.push(
+                "create no topics meanwhile: with ZooKeeper, Kafka puts a new topic only on running brokers, so it may miss a rack for good"
+                    .to_owned(),
+            );
         }
         notes
     }

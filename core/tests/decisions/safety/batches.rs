@@ -40,12 +40,17 @@ fn view(voters: &[usize], topics: &[TopicSeen]) -> ClusterSnapshot {
 
 /// `racks` has a letter for each node, or none.
 fn planned(view: &ClusterSnapshot, racks: &str, most: usize) -> Batches {
+    planned_with("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n", view, racks, most)
+}
+
+fn planned_with(settings: &str, view: &ClusterSnapshot, racks: &str, most: usize) -> Batches {
     let node = |id: usize| {
         let rack = racks.chars().nth(id - 1).map(|rack| format!("properties.'broker.rack' = '{rack}'\n"));
         let roles = if id > 3 { "roles = ['kafka']\n" } else { "" };
         format!("[[node]]\nname = 'n{id}'\nid = {id}\n{roles}{}", rack.unwrap_or_default())
     };
-    let config = read(&[("a".to_owned(), String::from_iter((1..=6).map(node)))], Some("n1"), &[]).expect("valid");
+    let text = format!("{settings}{}", String::from_iter((1..=6).map(node)));
+    let config = read(&[("a".to_owned(), text)], Some("n1"), &[]).expect("valid");
     let nodes = Vec::from_iter(order(view, &Vec::from_iter((1..=6).map(name))).into_iter().map(|(node, _)| node));
     plan(&config, view, &nodes, &Together { most, brokers: nodes.clone() })
 }
@@ -77,6 +82,14 @@ fn an_unhealthy_broker_stays_the_first() {
     let mut view = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
     view.brokers[4].registered = false;
     assert_eq!(planned(&view, "abcabc", 2).text(), "n5; n1 + n4; n2; n6 + n3");
+}
+
+#[test]
+fn with_zookeeper_the_controller_and_the_leader_go_alone_and_the_plan_warns_of_new_topics() {
+    let view = ClusterSnapshot { controller: Some(BrokerId(2)), ..view(&[1, 2, 3], &[topic("t", &BY_RACKS)]) };
+    let found = planned_with("", &view, "abcabc", 2);
+    assert_eq!(found.text(), "n5; n1 + n4; n6; n3; n2");
+    assert!(found.notes.len() == 1 && found.notes[0].starts_with("create no topics"), "{:?}", found.notes);
 }
 
 #[test]

@@ -79,14 +79,17 @@ fn order(world: &mut World, change: impl Fn(&RollDoc) -> Result<RollDoc, String>
 }
 
 #[test]
-fn three_racks_take_four_turns_and_stop_no_writes() {
+fn three_racks_take_fewer_turns_and_stop_no_writes() {
     for (mut world, mut single) in clusters().zip(clusters()) {
         single.go(&[Roll(RollVerb::Restart)]);
         world.go(&[RollTogether(RollVerb::Restart, 2)]);
         let (alone, _) = finish(&mut single);
         let (time, most) = finish(&mut world);
+        // With ZooKeeper, two more nodes may go alone.
+        let turns = roll(&world).steps.iter().filter(|step| !step.is_with_previous).count() as Time;
+        assert!(turns == 4 || (turns == 5 && !world.cluster.kind.is_kraft()), "{:?}", roll(&world));
         // A batch takes as long as its slower member.
-        assert!(most == 2 && time < alone * 5 / 6, "{} s, alone {} s: {world}", time / SEC, alone / SEC);
+        assert!(most == 2 && time < alone * (turns + 1) / 6, "{} s, alone {} s: {world}", time / SEC, alone / SEC);
         assert!(!roll(&world).has_had_trouble && longest_stand(&world) < 3 * SEC && world.lost_bytes() == 0, "{world}");
     }
 }
@@ -171,7 +174,12 @@ fn a_batch_that_is_paused_or_aborted_returns_and_releases_the_lock() {
         let done = roll(&world).done();
         world.wait(MIN);
         assert!(is_quiet(&world) && roll(&world).done() == done, "{world}");
-        order(&mut world, RollDoc::resume);
+        // The roll may have had only one batch.
+        if !roll(&world).is_over() {
+            order(&mut world, RollDoc::resume);
+        }
+        finish(&mut world);
+        world.go(&[Pass(MIN), RollTogether(RollVerb::Restart, 2)]);
         until_pair_is_down(&mut world);
         let done = roll(&world).done();
         order(&mut world, |roll| roll.abort("root"));
