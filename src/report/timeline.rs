@@ -367,6 +367,7 @@ start of kafkanode1: 4.0 s from 2026-01-01T00:00:20.000Z
         let done = |node: &str, began, at| Step {
             changes: None,
             is_with_previous: false,
+            holds_batch_back: false,
             node: node.to_owned(),
             state: StepState::Done { began: time(began), at: time(at) },
             release: None,

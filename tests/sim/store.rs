@@ -292,7 +292,7 @@ impl World {
         }
         for other in self.others(node) {
             let presence = self.store.presences[other].as_ref().map(|znode| {
-                let Presence { healthy, status, powers_off, is_steady, .. } = znode.presence.clone();
+                let Presence { healthy, status, powers_off, is_steady, is_relapsing, .. } = znode.presence.clone();
                 let lasting = to_duration(self.zookeeper_time().saturating_sub(znode.changed));
                 PresenceSeen {
                     healthy,
@@ -300,6 +300,7 @@ impl World {
                     lasting,
                     powers_off,
                     is_steady,
+                    is_relapsing,
                     version: String::new(),
                     config: CONFIG.into(),
                 }

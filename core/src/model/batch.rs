@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::NodeName;
+use super::{NodeName, StepNote};
 
 /// Nodes that may be down together in a rolling restart (`--together`), as one of them sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,9 @@ pub struct Batch {
     pub nodes: Vec<NodeName>,
     /// The member that goes before this node if the batch has to go one at a time.
     pub earlier: Option<NodeName>,
+    /// What this node's step would change. The supervisor and the runtime add it for the safety check.
+    #[serde(default)]
+    pub note: StepNote,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

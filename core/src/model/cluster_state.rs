@@ -56,6 +56,9 @@ pub struct Presence {
     /// own step, or have worked for `[reboot] settle` before a reload or an election.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_steady: bool,
+    /// It is down for its step of a rolling restart, and something has failed since it started again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_relapsing: bool,
     /// The switch that turns the watchdog off on this node alone. The runtime adds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_off: Option<WatchdogOff>,
@@ -360,6 +363,9 @@ pub struct StepNote {
     pub roles: Vec<Role>,
     /// They restart with the same settings, Java and jars. The runtime adds it.
     pub is_unchanged: bool,
+    /// At the beginning: the node is not healthy.
+    #[serde(default)]
+    pub is_unhealthy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -92,7 +92,10 @@ impl Supervisor {
         let silent = self.machines.dead().into_iter().cloned().collect();
         let powers_off = self.cluster.powers_off;
         let is_steady = self.is_steady();
-        Presence { healthy, status, powers_off, session, silent, is_steady, ..Presence::default() }
+        let task = self.cluster.shared.as_ref().map(|shared| &shared.roll);
+        let returns = matches!(task, Some(RollTask::Finish { this_life: false, .. }));
+        let is_relapsing = returns && !healthy && self.has_had_trouble();
+        Presence { healthy, status, powers_off, session, silent, is_steady, is_relapsing, ..Presence::default() }
     }
 
     /// The number of the order to stop all nodes that is older than this supervisor, while that order is stored.

@@ -34,7 +34,7 @@ use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{LOCK_AGAIN, SAFETY_INTERVAL};
 use super::poll_timer::{PollTimer, earliest};
-use super::roll_step::{RollStep, Stage};
+use super::roll_step::{RollStep, Stage, restarted_roles};
 use super::stop::After;
 
 /// The check of a stop ends this long before the time limit of the stop, but has at least [`SHORTEST_GATE`].
@@ -173,7 +173,10 @@ impl Supervisor {
         }
         let Some(ask) = request.timer.ask(now, &mut self.out) else { return };
         let powers_off = request.powers_off;
-        let departure = request.departure(self.cluster.shared.as_ref());
+        let mut departure = request.departure(self.cluster.shared.as_ref());
+        if let (Departure::Step(Some(batch)), Purpose::Step { services, .. }) = (&mut departure, &request.purpose) {
+            batch.note.roles = restarted_roles(&self.jvms, services);
+        }
         self.out.probe(match request.phase {
             Phase::System | Phase::Safety | Phase::SafetyAgain => {
                 // A stop should learn what does not respond before its own time is over.

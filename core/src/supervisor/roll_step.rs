@@ -28,6 +28,7 @@ use crate::model::{
 use super::down_request::{DownRequest, Purpose};
 use super::event::{Action, Probe};
 use super::fallback::restarts;
+use super::jvms::Jvms;
 use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{LOCK_AGAIN, PROGRESS_BYTES, REBOOT_PATIENCE, RETURN_LIMIT};
@@ -76,6 +77,12 @@ impl RollStep {
             Stage::Ordered { since } => Some(*since + REBOOT_PATIENCE),
         }
     }
+}
+
+/// The roles of the JVMs that a restart of `services` stops.
+pub(super) fn restarted_roles(jvms: &Jvms, services: &[Role]) -> Vec<Role> {
+    let has_role = |role: &Role| jvms.iter().any(|jvm| jvm.roles.has(*role) && restarts(services, jvm));
+    Role::ALL.into_iter().filter(has_role).collect()
 }
 
 /// The progress of the broker's log recovery and catch-up, which does not count against [`RETURN_LIMIT`].
@@ -224,10 +231,9 @@ impl Supervisor {
                 }
                 // Before its step, this supervisor may have run for months.
                 let has_had_trouble = *had_trouble || (*result != StepResult::Began && has_had_trouble);
-                let has_role =
-                    |role: &Role| self.jvms.iter().any(|jvm| jvm.roles.has(*role) && restarts(services, jvm));
-                let roles = Vec::from_iter(Role::ALL.into_iter().filter(has_role));
-                let note = StepNote { has_had_trouble, roles, is_unchanged: false };
+                let roles = restarted_roles(&self.jvms, services);
+                let is_unhealthy = !self.settling.is_healthy();
+                let note = StepNote { has_had_trouble, roles, is_unchanged: false, is_unhealthy };
                 self.out.probe(Probe::RecordStep { ask, id: id.clone(), result: result.clone(), note });
             }
             Stage::Ordered { since } if now.since(*since) < REBOOT_PATIENCE => {}

@@ -233,6 +233,7 @@ mod tests {
                 session: Some(SessionId(-7)),
                 silent: vec![NodeName::new("kafkanode3")],
                 is_steady: true,
+                is_relapsing: true,
                 watchdog_off: None,
                 facts: None,
             },
@@ -245,7 +246,7 @@ mod tests {
         assert_eq!((present.machine.as_str(), present.boot.as_str()), ("m1", "b1"));
         let seen = present.seen;
         assert_eq!((seen.healthy, seen.status.as_str()), (false, "waits for \"kafkanode2\"?and more"));
-        assert!(seen.powers_off && seen.is_steady);
+        assert!(seen.powers_off && seen.is_steady && seen.is_relapsing);
         assert_eq!((seen.version.as_str(), seen.config.as_str()), ("0.7.0", "00ff"));
     }
 

@@ -46,11 +46,12 @@ pub(crate) async fn check_safety_for(
         add_lock(&mut verdict, config, me, "", lock);
         return verdict;
     };
-    // The lock is read last, so that it names each member that the view shows as down.
+    // The documents are read last, so that they name each member that the view shows as down.
     let for_lock = REQUEST_TIMEOUT.min(limit / 3);
     let view = read_snapshot(config, limit - for_lock).await;
-    let lock = store.read_lock(for_lock).await;
-    let mut verdict = batches::judge(&view, &policy, batch, lock.as_ref().unwrap_or(&LockDoc::free()));
+    let (lock, roll) = tokio::join!(store.read_lock(for_lock), store.read_roll(for_lock));
+    let roll = roll.ok().flatten();
+    let mut verdict = batches::judge(&view, &policy, batch, lock.as_ref().unwrap_or(&LockDoc::free()), roll.as_ref());
     add_lock(&mut verdict, config, me, &batch.id, lock);
     verdict
 }

@@ -21,6 +21,7 @@ use crate::model::{
     RegistrationOutcome, Role, RunId, SafetyOutcome, SessionId,
 };
 use crate::report::figures::ResponseTimes;
+use crate::runtime::facts::restarts_unchanged;
 use crate::supervisor::policy::MACHINE_LIMIT;
 use crate::supervisor::{Event, FetchReport, PROBE_LIMIT};
 
@@ -181,12 +182,18 @@ impl Probes {
     pub(super) fn check_safety(
         &self,
         ask: u64,
-        departure: Departure,
+        mut departure: Departure,
         limit: Duration,
     ) -> impl Future<Output = Event> + use<> {
         // A stop must not wait for the check of an earlier request, nor the end of the process for this one.
         let (child, (sender, outcome)) = (self.child.clone(), oneshot::channel());
-        let check = move || drop(sender.send(child.gate(departure, limit)));
+        let plan = Arc::clone(&self.plan);
+        let check = move || {
+            if let Departure::Step(Some(batch)) = &mut departure {
+                batch.note.is_unchanged = restarts_unchanged(&plan.config);
+            }
+            drop(sender.send(child.gate(departure, limit)));
+        };
         let _ = thread::Builder::new().name("gate".to_owned()).spawn(check);
         async move {
             let what = "kafka-node cannot start a thread".to_owned();

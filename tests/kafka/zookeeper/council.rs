@@ -28,6 +28,7 @@ fn well() -> Presence {
         session: None,
         silent: Vec::new(),
         is_steady: false,
+        is_relapsing: false,
         watchdog_off: None,
         facts: None,
     }
@@ -41,6 +42,7 @@ fn unwell() -> Presence {
         session: None,
         silent: Vec::new(),
         is_steady: false,
+        is_relapsing: false,
         watchdog_off: None,
         facts: None,
     }

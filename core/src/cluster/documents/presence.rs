@@ -122,6 +122,8 @@ pub struct PresenceSeen {
     pub powers_off: bool,
     #[serde(default)]
     pub is_steady: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_relapsing: bool,
     pub version: String,
     /// The fingerprint of the node's configuration.
     pub config: String,

@@ -119,6 +119,10 @@ pub struct Step {
     /// It is in one batch with the step before it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_with_previous: bool,
+    /// No other member of its batch may begin while this node is down: it was unhealthy before, repeats its step, or is
+    /// the first with a change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_batch_back: bool,
 }
 
 /// The progress of one node. Times are RFC 3339 in UTC by that node's clock; no other node decides by them.
@@ -197,6 +201,7 @@ impl RollDoc {
                     services: Vec::new(),
                     changes: None,
                     is_with_previous: false,
+                    holds_batch_back: false,
                 });
             }
         }
@@ -310,11 +315,14 @@ impl RollDoc {
         // A reboot may bring another kernel. `apply` and `upgrade` restart only what they change.
         let is_plain = self.verb == RollVerb::Restart && self.is_of_apply == Some(false);
         let Some(index) = self.steps.iter().position(|step| step.node == node.as_str()) else { return self };
+        let has_company = self.batch_around(index).len() > 1;
+        let is_risky = note.is_unhealthy || self.brings_untried_change(node, note);
         let step = &mut self.steps[index];
         self.has_had_trouble |= match step.state {
             StepState::Began { tries, .. } => {
                 let is_same = note.is_unchanged && is_plain && step.release.is_none();
                 step.changes = Some(if is_same { Vec::new() } else { note.roles.clone() });
+                step.holds_batch_back = has_company && (is_risky || tries > 1);
                 // What holds up the first step has happened before this roll.
                 tries > 1 || (note.has_had_trouble && index > 0)
             }

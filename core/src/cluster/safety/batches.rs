@@ -5,11 +5,14 @@
 //!   the plan, and again by each member under the lock. Racks only suggest which brokers to try together.
 //! - The first broker goes alone, and so does each node whose broker does not restart. With ZooKeeper, so do the active
 //!   controller and the leader of the quorum: the controlled shutdown of another broker needs both.
-//! - A member excuses only those members that hold the lock with it. Any other fault holds it back.
+//! - A healthy member excuses only members that have begun their signed steps while healthy, and have had no trouble
+//!   since. Any other fault holds it back. An unhealthy member excuses all, or two of them would wait for each other.
+//! - A healthy member goes alone with a change that no finished step has tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::documents::lock::{LockDoc, MAX_HOLDERS};
+use crate::cluster::documents::roll::RollDoc;
 use crate::config::Config;
 use crate::model::{Batch, BrokerId, Counted, Denial, NodeName, QuorumRole};
 
@@ -85,23 +88,50 @@ pub fn plan(config: &Config, view: &ClusterSnapshot, order: &[NodeName], togethe
     Batches { notes: planner.notes(&batches), batches }
 }
 
-/// The safety check for the step of a node in a `batch`, as if all members were gone. `lock` must be read after `view`:
-/// a member acquires it before it goes down.
+/// The safety check for the step of a node in a `batch`, as if all members were gone. `lock` and `roll` must be read
+/// after `view`: a member writes both before it goes down. `roll` is `None` if it could not be read.
 ///
 /// If the members no longer fit together, each gets the check of a single node, and waits for its turn.
-pub fn judge(view: &ClusterSnapshot, policy: &SafetyPolicy, batch: &Batch, lock: &LockDoc) -> Verdict {
+pub fn judge(
+    view: &ClusterSnapshot,
+    policy: &SafetyPolicy,
+    batch: &Batch,
+    lock: &LockDoc,
+    roll: Option<&RollDoc>,
+) -> Verdict {
     let members = Vec::from_iter(batch.nodes.iter().filter(|node| **node != policy.node).cloned());
+    let obstacle = Ties::of(view).obstacle(&batch.nodes);
     let holds_lock = |node: &&NodeName| lock.holders.iter().any(|it| it.node == node.as_str() && it.batch == batch.id);
-    let excused = Vec::from_iter(members.iter().filter(holds_lock).cloned());
-    let Some(reason) = Ties::of(view).obstacle(&batch.nodes) else {
-        return judge_in_company(view, policy, &Company { members, excused });
-    };
-    let mut verdict = judge_in_company(view, policy, &Company::default());
-    // The earlier member would wait for an unhealthy one for ever.
-    let earlier = if rank(view, &policy.node) == Rank::Unhealthy { None } else { batch.earlier.as_ref() };
-    if let Some(node) = excused.first().or(earlier) {
-        verdict.denials.push(Denial::BatchSplit { reason, node: node.clone() });
+    let holder = members.iter().find(holds_lock).cloned();
+    if rank(view, &policy.node) == Rank::Unhealthy {
+        // The earlier member would wait for an unhealthy one for ever.
+        return match obstacle {
+            Some(reason) => judge_alone(view, policy, reason, holder),
+            None => judge_in_company(view, policy, &Company { excused: members.clone(), members }),
+        };
     }
+    let Some(roll) = roll.filter(|roll| roll.owns(batch)) else {
+        let what = "the rolling restart cannot be read, or was replaced".to_owned();
+        return Verdict { denials: vec![Denial::ViewUnread { what }], remarks: Vec::new() };
+    };
+
+    let is_untried = !roll.is_restarting(policy.node.as_str()) && roll.brings_untried_change(&policy.node, &batch.note);
+    let untried = is_untried.then(|| format!("{} is the first node with this change", policy.node));
+    if let Some(reason) = obstacle.or(untried) {
+        return judge_alone(view, policy, reason, holder.or_else(|| batch.earlier.clone()));
+    }
+    let is_relapsing = |node: &NodeName| {
+        view.nodes.iter().any(|it| it.node == *node && it.presence.as_ref().is_some_and(|seen| seen.is_relapsing))
+    };
+    let excused =
+        Vec::from_iter(members.iter().filter(|node| roll.is_down_as_planned(node) && !is_relapsing(node)).cloned());
+    judge_in_company(view, policy, &Company { members, excused })
+}
+
+/// The check of a single node, for a member that goes alone for this `reason`, and `after` another member.
+fn judge_alone(view: &ClusterSnapshot, policy: &SafetyPolicy, reason: String, after: Option<NodeName>) -> Verdict {
+    let mut verdict = judge_in_company(view, policy, &Company::default());
+    verdict.denials.extend(after.map(|node| Denial::BatchSplit { reason, node }));
     verdict
 }
 

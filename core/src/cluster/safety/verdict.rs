@@ -283,7 +283,11 @@ pub(super) fn judge_in_company(view: &ClusterSnapshot, policy: &SafetyPolicy, co
     verdict.deny([(more > 0, Denial::ViewUnread { what: format!("{more} more errors") })]);
     brokers(view, policy, company, &mut verdict);
     ensemble(view, policy, company, &mut verdict);
-    let staying = Vec::from_iter(nodes.into_iter().filter(|other| !company.excused.contains(&other.node)));
+    // A member that is back must settle like any other node: it may have crashed on its way.
+    let is_away = |other: &NodeSeen| {
+        company.excused.contains(&other.node) && other.presence.as_ref().is_none_or(|presence| !presence.healthy)
+    };
+    let staying = Vec::from_iter(nodes.into_iter().filter(|other| !is_away(other)));
     supervisors(&staying, policy, &mut verdict);
     verdict.remarks.extend(view.damaged.iter().map(|text| SafetyRemark::DocumentDamaged { text: text.clone() }));
     verdict

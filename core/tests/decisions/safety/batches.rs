@@ -2,6 +2,7 @@
 
 use kafka_node_core::cluster::documents::json;
 use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
+use kafka_node_core::cluster::documents::presence::PresenceSeen;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node_core::cluster::safety::batches::{Batches, Together, judge, plan};
 use kafka_node_core::cluster::safety::roll_order::order;
@@ -113,14 +114,44 @@ fn what_prevents_a_batch_is_named() {
     assert!(batches.len() == 6 && notes[0].starts_with("--together has no effect"), "{notes:?}");
 }
 
-/// The codes of the denials for `n2`, which is in a batch with `n5`.
+fn restart_of_broker() -> StepNote {
+    StepNote { roles: vec![Role::Kafka], is_unchanged: true, ..StepNote::default() }
+}
+
+/// A roll in which `n2` and `n5` have the turn. `n1` is done, and has had this note.
+fn turn_of_pair(first: &StepNote) -> RollDoc {
+    let batches = [vec![name(1)], vec![name(2), name(5)]];
+    let roll = RollDoc::plan("r", RollVerb::Restart, "root", "", "", batches.concat()).in_batches(&batches);
+    record(&begin(&roll, 1, first), &[(1, StepResult::Done)])
+}
+
+fn begin(roll: &RollDoc, number: usize, note: &StepNote) -> RollDoc {
+    record(roll, &[(number, StepResult::Began)]).with_note(&name(number), note)
+}
+
+fn policy() -> SafetyPolicy {
+    SafetyPolicy { node: name(2), broker: Some(BrokerId(2)), is_step: true, ..healthy(6).policy }
+}
+
+fn pair() -> Batch {
+    Batch { id: "r/2".to_owned(), nodes: vec![name(2), name(5)], earlier: None, note: restart_of_broker() }
+}
+
+fn held_by(holders: &[usize]) -> LockDoc {
+    let holder = |number: &usize| Holder { node: name(*number).to_string(), batch: pair().id, ..Holder::default() };
+    LockDoc { slots: 1, holders: holders.iter().map(holder).collect() }
+}
+
+/// The codes of the denials for `n2`.
+fn denials_in(view: &ClusterSnapshot, batch: &Batch, holders: &[usize], roll: &RollDoc) -> Vec<&'static str> {
+    judge(view, &policy(), batch, &held_by(holders), Some(roll)).denials.iter().map(Denial::code).collect()
+}
+
+/// The same in a batch with `n5`, which has begun if it holds the lock.
 fn denials(view: &ClusterSnapshot, holders: &[usize], earlier: Option<usize>) -> Vec<&'static str> {
-    let policy = SafetyPolicy { node: name(2), broker: Some(BrokerId(2)), is_step: true, ..healthy(6).policy };
-    let batch = Batch { id: "r/2".to_owned(), nodes: vec![name(2), name(5)], earlier: earlier.map(name) };
-    let holder =
-        |number: &usize| Holder { node: name(*number).to_string(), batch: batch.id.clone(), ..Holder::default() };
-    let lock = LockDoc { slots: 1, holders: holders.iter().map(holder).collect() };
-    judge(view, &policy, &batch, &lock).denials.iter().map(Denial::code).collect()
+    let turn = turn_of_pair(&restart_of_broker());
+    let roll = if holders.contains(&5) { begin(&turn, 5, &restart_of_broker()) } else { turn };
+    denials_in(view, &Batch { earlier: earlier.map(name), ..pair() }, holders, &roll)
 }
 
 fn without(number: usize, mut view: ClusterSnapshot) -> ClusterSnapshot {
@@ -133,7 +164,7 @@ fn without(number: usize, mut view: ClusterSnapshot) -> ClusterSnapshot {
 }
 
 #[test]
-fn a_member_excuses_only_the_members_that_hold_the_lock() {
+fn a_member_excuses_only_the_members_that_have_begun() {
     let healthy = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
     assert_eq!(denials(&healthy, &[], Some(5)), [""; 0]);
     assert_eq!(denials(&without(5, healthy.clone()), &[5], None), [""; 0]);
@@ -142,6 +173,44 @@ fn a_member_excuses_only_the_members_that_hold_the_lock() {
         ["brokers-missing", "under-replicated", "nodes-absent"]
     );
     assert!(denials(&without(4, healthy), &[5, 4], None).contains(&"under-min-isr"));
+}
+
+#[test]
+fn after_a_fault_of_a_member_only_an_unhealthy_one_begins() {
+    let healthy = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
+    let down = without(5, healthy.clone());
+    let turn = turn_of_pair(&restart_of_broker());
+    assert_eq!(denials_in(&healthy, &pair(), &[2, 5], &turn), [""; 0], "both check at the same moment");
+
+    let begun = begin(&turn, 5, &restart_of_broker());
+    let was_unhealthy = begin(&turn, 5, &StepNote { is_unhealthy: true, ..restart_of_broker() });
+    let resumed = record(&begun, &[(5, StepResult::Failed("down".to_owned()))]).resume().expect("resumed");
+    for roll in [&turn, &was_unhealthy, &resumed] {
+        assert!(denials_in(&down, &pair(), &[5], roll).contains(&"brokers-missing"), "{roll:?}");
+        assert_eq!(denials_in(&without(2, down.clone()), &pair(), &[2, 5], roll), [""; 0], "{roll:?}");
+    }
+
+    let mut crashing = down.clone();
+    let presence = healthy.nodes[4].presence.clone().expect("a presence");
+    crashing.nodes[4].presence = Some(PresenceSeen { healthy: false, is_relapsing: true, ..presence });
+    assert!(denials_in(&crashing, &pair(), &[5], &begun).contains(&"node-unwell"));
+    assert!(!judge(&down, &policy(), &pair(), &held_by(&[5]), None).allows());
+}
+
+#[test]
+fn a_member_goes_alone_with_a_change_that_no_node_has_tried() {
+    let healthy = view(&[1, 2, 3], &[topic("t", &BY_RACKS)]);
+    let of_broker = StepNote { is_unchanged: false, ..restart_of_broker() };
+    let of_both = StepNote { roles: vec![Role::Controller, Role::Kafka], ..of_broker.clone() };
+    let with = |note: &StepNote| Batch { note: note.clone(), ..pair() };
+    let unchanged = turn_of_pair(&restart_of_broker());
+    assert_eq!(denials_in(&healthy, &with(&of_broker), &[2], &unchanged), [""; 0]);
+    assert_eq!(denials_in(&healthy, &with(&of_broker), &[2, 5], &unchanged), ["batch-split"]);
+    let tried = turn_of_pair(&of_broker);
+    assert_eq!(denials_in(&healthy, &with(&of_broker), &[2, 5], &tried), [""; 0]);
+    assert_eq!(denials_in(&healthy, &with(&of_both), &[2, 5], &tried), ["batch-split"]);
+    let other_tries = begin(&tried, 5, &of_both);
+    assert!(denials_in(&without(5, healthy), &with(&of_broker), &[5], &other_tries).contains(&"brokers-missing"));
 }
 
 #[test]

@@ -70,6 +70,7 @@ pub fn any_roll() -> impl Strategy<Value = RollDoc> {
                     services: Vec::new(),
                     changes: None,
                     is_with_previous: false,
+                    holds_batch_back: false,
                 })
                 .collect();
             RollDoc {

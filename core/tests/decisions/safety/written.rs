@@ -36,6 +36,7 @@ pub fn healthy(nodes: usize) -> Written {
     };
     let presence = PresenceSeen {
         is_steady: false,
+        is_relapsing: false,
         healthy: true,
         status: "serving; in sync".to_owned(),
         lasting: Duration::from_secs(600),

@@ -161,6 +161,7 @@ impl World {
             lasting: to_duration(self.now - stored.changed),
             powers_off: stored.state.powers_off,
             is_steady: stored.state.is_steady,
+            is_relapsing: stored.state.is_relapsing,
             version: String::new(),
             config: self.hosts[node].config.fingerprint.clone(),
         };

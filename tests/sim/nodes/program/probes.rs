@@ -134,7 +134,10 @@ impl World {
     fn check_safety(&mut self, node: usize, departure: &Departure) -> Result<SafetyOutcome, Broken> {
         let policy = SafetyPolicy::of_departure(&self.hosts[node].config, departure);
         let Some(batch) = departure.batch() else { return Ok(verdict::judge(&self.snapshot(node), &policy).outcome()) };
-        let verdict = batches::judge(&self.snapshot(node), &policy, batch, &self.documents.lock);
+        let mut batch = batch.clone();
+        batch.note.is_unchanged = !self.changes_settings;
+        let roll = self.documents.roll.as_ref();
+        let verdict = batches::judge(&self.snapshot(node), &policy, &batch, &self.documents.lock, roll);
         if verdict.denials.iter().any(|denial| matches!(denial, Denial::BatchSplit { .. })) {
             self.counts.reached.insert("split a batch");
         }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::model::{Batch, NodeName, RollSeen};
+use crate::model::{Batch, NodeName, Role, RollSeen, RollVerb, StepNote};
 
 use super::{RollDoc, RollState, Step, StepState};
 
@@ -27,6 +27,29 @@ impl RollDoc {
     /// Whether all steps before the batch of the step `index` are done.
     pub fn has_turn(&self, index: usize) -> bool {
         self.all_done(self.batch_around(index).start)
+    }
+
+    /// Whether `node`, which begins its step with this `note`, changes a role that no finished step has changed.
+    pub fn brings_untried_change(&self, node: &NodeName, note: &StepNote) -> bool {
+        let Some((_, step)) = self.step(node) else { return false };
+        let is_same = self.verb == RollVerb::Reload || (self.is_of_apply == Some(false) && note.is_unchanged);
+        let changes = step.release.is_some() || !is_same;
+        changes && note.roles.iter().any(|role| !self.has_tried(*role))
+    }
+
+    fn has_tried(&self, role: Role) -> bool {
+        let done = self.steps.iter().filter(|step| matches!(step.state, StepState::Done { .. }));
+        done.filter_map(|step| step.changes.as_ref()).any(|roles| roles.contains(&role))
+    }
+
+    /// Whether `node` has begun its step, and the other members of its batch may follow it.
+    pub fn is_down_as_planned(&self, node: &NodeName) -> bool {
+        self.step(node).is_some_and(|(_, step)| matches!(step.state, StepState::Began { .. }) && !step.holds_batch_back)
+    }
+
+    /// Whether `batch` is one of this roll.
+    pub fn owns(&self, batch: &Batch) -> bool {
+        batch.id.rsplit_once('/').is_some_and(|(roll, _)| roll == self.id)
     }
 
     pub fn seen_by(&self, node: &NodeName) -> RollSeen {
@@ -59,6 +82,7 @@ impl RollDoc {
             id: format!("{}/{}", self.id, range.start + 1),
             earlier: self.steps[range.start..index].iter().find(will_go_down).map(name),
             nodes: self.steps[range].iter().map(name).collect(),
+            note: StepNote::default(),
         })
     }
 
