@@ -40,19 +40,23 @@ pub(crate) async fn check_safety_for(
     limit: Duration,
 ) -> Verdict {
     let policy = SafetyPolicy::of_departure(config, departure);
-    let Some(batch) = departure.batch() else {
+    let (view, lock, roll) = if departure.batch().is_some() {
+        // The documents are read last, so that they name each member that the view shows as down.
+        let for_documents = REQUEST_TIMEOUT.min(limit / 3);
+        let view = read_snapshot(config, limit - for_documents).await;
+        let (lock, roll) = tokio::join!(store.read_lock(for_documents), store.read_roll(for_documents));
+        (view, lock, roll.ok().flatten())
+    } else {
         let (view, lock) = tokio::join!(read_snapshot(config, limit), store.read_lock(limit.min(REQUEST_TIMEOUT)));
-        let mut verdict = judge(&view, &policy);
-        add_lock(&mut verdict, config, me, "", lock);
-        return verdict;
+        (view, lock, None)
     };
-    // The documents are read last, so that they name each member that the view shows as down.
-    let for_lock = REQUEST_TIMEOUT.min(limit / 3);
-    let view = read_snapshot(config, limit - for_lock).await;
-    let (lock, roll) = tokio::join!(store.read_lock(for_lock), store.read_roll(for_lock));
-    let roll = roll.ok().flatten();
-    let mut verdict = batches::judge(&view, &policy, batch, lock.as_ref().unwrap_or(&LockDoc::free()), roll.as_ref());
-    add_lock(&mut verdict, config, me, &batch.id, lock);
+    let seen = lock.as_ref().cloned().unwrap_or_else(|_| LockDoc::free());
+    let batch = batches::deciding(&view, &policy, departure.batch(), &seen);
+    let mut verdict = match &batch {
+        Some(batch) => batches::judge(&view, &policy, batch, &seen, roll.as_ref()),
+        None => judge(&view, &policy),
+    };
+    add_lock(&mut verdict, config, me, batch.as_ref().map_or("", |batch| batch.id.as_str()), lock);
     verdict
 }
 

@@ -109,6 +109,13 @@ impl LockDoc {
         }
     }
 
+    /// The id of another batch than `batch` with which the node still shares the lock, and with no one else.
+    pub fn earlier_batch(&self, machine: Option<&str>, node: &str, batch: &str) -> Option<&str> {
+        let earlier = self.holders.iter().find(|holder| holder.is(machine, node))?.batch.as_str();
+        let is_shared = self.holders.len() > 1 && self.holders.iter().all(|holder| holder.batch == earlier);
+        (is_shared && !earlier.is_empty() && earlier != batch).then_some(earlier)
+    }
+
     fn names_besides(&self, machine: Option<&str>, node: &str) -> String {
         let others = self.holders.iter().filter(|holder| !holder.is(machine, node));
         others.map(Holder::to_string).collect::<Vec<_>>().join(", ")
@@ -117,8 +124,12 @@ impl LockDoc {
     /// Returns the new document in which `asking` holds the lock, or `None` if nothing changes. The error names the
     /// nodes that hold it instead.
     ///
-    /// If `asking` already holds the lock, its entry is updated; `since` is kept if the reason is the same.
+    /// If `asking` already holds the lock, its entry is updated; `since` is kept if the reason is the same. For a step
+    /// of a later rolling restart it stays in its earlier batch, and the safety check decides whether it may go down.
     pub fn take(&self, asking: &Holder) -> Result<Option<LockDoc>, String> {
+        if !asking.roll.is_empty() && self.earlier_batch(Some(&asking.machine), &asking.node, &asking.batch).is_some() {
+            return Ok(None);
+        }
         self.admits(Some(&asking.machine), &asking.node, &asking.batch)?;
         let same = |one: &Holder| {
             one.reason == asking.reason

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cluster::documents::lock::{LockDoc, MAX_HOLDERS};
 use crate::cluster::documents::roll::RollDoc;
 use crate::config::Config;
-use crate::model::{Batch, BrokerId, Counted, Denial, NodeName, QuorumRole};
+use crate::model::{Batch, BrokerId, Counted, Denial, NodeName, QuorumRole, StepNote};
 
 use super::roll_order::{Rank, rank};
 use super::verdict::{ClusterSnapshot, Company, SafetyPolicy, Verdict, judge_in_company};
@@ -86,6 +86,25 @@ pub fn plan(config: &Config, view: &ClusterSnapshot, order: &[NodeName], togethe
     let plans = firsts.flat_map(|first| [Hint::Racks, Hint::None].map(|hint| planner.beginning_with(first, hint)));
     let batches = plans.min_by_key(Vec::len).unwrap_or_default();
     Batches { notes: planner.notes(&batches), batches }
+}
+
+/// The batch as whose member this node is checked: the `planned` one, unless it is still unhealthy from a batch of an
+/// earlier rolling restart. The other members of that one keep the lock until they are healthy, and their turns may come
+/// only after this node's.
+pub fn deciding(
+    view: &ClusterSnapshot,
+    policy: &SafetyPolicy,
+    planned: Option<&Batch>,
+    lock: &LockDoc,
+) -> Option<Batch> {
+    let node = &policy.node;
+    match lock.earlier_batch(None, node.as_str(), planned.map_or("", |batch| batch.id.as_str())) {
+        Some(id) if policy.is_step && rank(view, node) == Rank::Unhealthy => {
+            let nodes = lock.holders.iter().map(|holder| NodeName::new(&holder.node)).collect();
+            Some(Batch { id: id.to_owned(), nodes, earlier: None, note: StepNote::default() })
+        }
+        Some(_) | None => planned.cloned(),
+    }
 }
 
 /// The safety check for the step of a node in a `batch`, as if all members were gone. `lock` and `roll` must be read
@@ -232,10 +251,12 @@ impl Planner<'_> {
         let before = self.order.iter().take_while(|node| !self.brokers.contains(node)).count();
         let without_broker = self.order[before..].iter().filter(|node| !self.brokers.contains(node));
         later.extend(without_broker.map(|node| vec![node.clone()]));
-        // A batch with the leader of the quorum or the active controller still comes at the end.
+        // A batch with the leader of the quorum or the active controller still comes at the end, unless a healthy
+        // batch would then wait for an unhealthy member of it.
         later.sort_by_cached_key(|batch| {
             let latest = batch.iter().map(|node| self.ranks[node]).fold(Rank::Usual, Rank::max);
-            (latest, self.order.iter().position(|node| *node == batch[0]))
+            let is_healthy = batch.iter().all(|node| self.ranks[node] != Rank::Unhealthy);
+            (is_healthy, latest, self.order.iter().position(|node| *node == batch[0]))
         });
         let alone = self.order[..before].iter().chain([first]).map(|node| vec![node.clone()]);
         alone.chain(later).collect()

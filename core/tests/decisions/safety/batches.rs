@@ -4,7 +4,7 @@ use kafka_node_core::cluster::documents::json;
 use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
 use kafka_node_core::cluster::documents::presence::PresenceSeen;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
-use kafka_node_core::cluster::safety::batches::{Batches, Together, judge, plan};
+use kafka_node_core::cluster::safety::batches::{Batches, Together, deciding, judge, plan};
 use kafka_node_core::cluster::safety::roll_order::order;
 use kafka_node_core::cluster::safety::verdict::{ClusterSnapshot, MemberState, SafetyPolicy, TopicSeen};
 use kafka_node_core::config::read;
@@ -211,6 +211,30 @@ fn a_member_goes_alone_with_a_change_that_no_node_has_tried() {
     assert_eq!(denials_in(&healthy, &with(&of_both), &[2, 5], &tried), ["batch-split"]);
     let other_tries = begin(&tried, 5, &of_both);
     assert!(denials_in(&without(5, healthy), &with(&of_broker), &[5], &other_tries).contains(&"brokers-missing"));
+}
+
+#[test]
+fn the_failed_members_of_a_batch_do_not_block_each_other_in_the_next_roll() {
+    let other_down = without(5, view(&[1, 2, 3], &[topic("t", &BY_RACKS)]));
+    let both_down = without(2, other_down.clone());
+    let lock = held_by(&[2, 5]);
+    let batch = deciding(&both_down, &policy(), None, &lock).expect("the earlier batch");
+    assert!(judge(&both_down, &policy(), &batch, &lock, None).allows());
+    assert_eq!(lock.admits(None, "n2", &batch.id), Ok(()));
+    assert!(!judge(&without(4, both_down.clone()), &policy(), &batch, &lock, None).allows());
+    assert_eq!(deciding(&other_down, &policy(), None, &lock), None, "a healthy node waits");
+    assert_eq!(deciding(&both_down, &SafetyPolicy { is_step: false, ..policy() }, None, &lock), None);
+
+    let for_reboot = Holder { node: "n2".to_owned(), ..Holder::default() };
+    let for_step = Holder { roll: "next".to_owned(), ..for_reboot.clone() };
+    assert_eq!(lock.take(&for_step), Ok(None));
+    assert!(lock.take(&for_reboot).is_err() && lock.take(&Holder { node: "n1".to_owned(), ..for_step }).is_err());
+}
+
+#[test]
+fn a_batch_with_an_unhealthy_member_comes_before_the_healthy_ones() {
+    let view = without(6, without(5, view(&[1, 2, 3], &[topic("t", &BY_RACKS)])));
+    assert_eq!(planned(&view, "abcabc", 2).text(), "n5; n6 + n3; n1 + n4; n2");
 }
 
 #[test]

@@ -133,11 +133,13 @@ impl World {
 
     fn check_safety(&mut self, node: usize, departure: &Departure) -> Result<SafetyOutcome, Broken> {
         let policy = SafetyPolicy::of_departure(&self.hosts[node].config, departure);
-        let Some(batch) = departure.batch() else { return Ok(verdict::judge(&self.snapshot(node), &policy).outcome()) };
-        let mut batch = batch.clone();
+        let view = self.snapshot(node);
+        let Some(mut batch) = batches::deciding(&view, &policy, departure.batch(), &self.documents.lock) else {
+            return Ok(verdict::judge(&view, &policy).outcome());
+        };
         batch.note.is_unchanged = !self.changes_settings;
         let roll = self.documents.roll.as_ref();
-        let verdict = batches::judge(&self.snapshot(node), &policy, &batch, &self.documents.lock, roll);
+        let verdict = batches::judge(&view, &policy, &batch, &self.documents.lock, roll);
         if verdict.denials.iter().any(|denial| matches!(denial, Denial::BatchSplit { .. })) {
             self.counts.reached.insert("split a batch");
         }
