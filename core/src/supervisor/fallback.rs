@@ -130,6 +130,11 @@ fn blame(cause: &ExitCause) -> Blame {
     }
 }
 
+/// Whether settings can have caused this exit. A signal from outside, for example, says nothing about them.
+pub(super) fn is_own_failure(cause: &ExitCause) -> bool {
+    blame(cause) == Blame::Settings
+}
+
 fn lacks_memory(cause: &ExitCause) -> bool {
     const CODES: [&str; 4] = ["heap-exhausted", "gc-overhead", "metaspace", "direct-memory"];
     CODES.contains(&cause.code())

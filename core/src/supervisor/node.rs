@@ -411,6 +411,7 @@ impl Supervisor {
             self.note_failed_start(now, role, sentence);
         }
         self.jvms[role].note_late_failure(now);
+        self.note_crash(role);
     }
 
     /// The supervisor's own loop woke up too late. Responses that it missed meanwhile do not count as silence of a

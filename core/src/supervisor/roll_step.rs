@@ -163,7 +163,7 @@ impl Supervisor {
                 } else if let Some(failure) = self.failed_settings(verb, &services) {
                     Some(StepResult::Failed(failure))
                 } else if self.has_passed_watch(now, caution) {
-                    Some(StepResult::Done)
+                    Some(self.crash_with_untried_change().map_or(StepResult::Done, StepResult::Failed))
                 } else if now.since(self.comeback.progressed) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
                     Some(StepResult::Failed(format!(

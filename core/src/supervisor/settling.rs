@@ -9,9 +9,10 @@
 
 use std::time::Duration;
 
-use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, WaitReason};
+use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, Role, WaitReason};
 
 use super::event::{FoundRun, FoundRuns, Liveness, Probe};
+use super::fallback::is_own_failure;
 use super::node::Supervisor;
 use super::poll_timer::{PollTimer, earliest};
 use super::running::LiveRun;
@@ -49,6 +50,8 @@ pub(super) struct Settling {
     watch: Option<(Moment, Duration)>,
     /// That time is over, and the node has been healthy since.
     has_finished_step: bool,
+    /// How each JVM first failed by itself after the node had been healthy.
+    crashes: Vec<(Role, String)>,
 }
 
 impl Settling {
@@ -159,6 +162,25 @@ impl Supervisor {
         self.settling.has_finished_step = now.since(since) >= lasts;
         self.settling.is_steady |= self.settling.has_finished_step && lasts < policy.settle;
         self.settling.has_finished_step
+    }
+
+    /// The JVM of `role` has exited.
+    pub(super) fn note_crash(&mut self, role: Role) {
+        let Some((_, exit)) = &self.jvms[role].last_exit else { return };
+        let is_first = self.settling.crashes.iter().all(|(known, _)| *known != role);
+        if self.settling.was_healthy && is_first && is_own_failure(exit) {
+            self.settling.crashes.push((role, exit.to_string()));
+        }
+    }
+
+    /// Why the step fails although the node is healthy again: a JVM has crashed with a change that no other node has.
+    pub(super) fn crash_with_untried_change(&self) -> Option<String> {
+        let untried = &self.cluster.shared.as_ref()?.roll_seen.untried;
+        let is_changed = |role: Role| untried.iter().any(|changed| self.jvms[role].roles.has(*changed));
+        let (role, cause) = self.settling.crashes.iter().find(|(role, _)| is_changed(*role))?;
+        Some(format!(
+            "{role} has crashed soon after its restart with the change: {cause}; correct the change, or resume to try it again"
+        ))
     }
 
     /// Whether something has failed under this supervisor. Each step begins a new one.

@@ -1,7 +1,7 @@
 //! How long a rolling restart watches each node under load.
 
 use kafka_node_core::cluster::documents::roll::{RollState, StepState};
-use kafka_node_core::model::RollVerb;
+use kafka_node_core::model::{ExitStatus, RollVerb};
 
 use crate::clock::{MIN, SEC, Time};
 use crate::nodes::schedule::Halt;
@@ -82,6 +82,33 @@ fn a_setting_that_kills_the_first_broker_within_a_minute_reaches_no_second_one()
             world.go(&[Pass(55 * SEC), KillBroker(0)]);
         }
         assert_eq!(steps(&world)[1..], [StepState::Waiting, StepState::Waiting], "{world}");
+    }
+}
+
+#[test]
+fn one_crash_of_the_first_changed_broker_stops_the_roll_until_it_is_resumed() {
+    for mut world in rolling("", RollVerb::Restart) {
+        world.changes_settings = true;
+        time_until(&mut world, |world| steps(world)[0] != StepState::Waiting);
+        world.go(&[Pass(55 * SEC)]);
+        world.end_broker(0, ExitStatus::Code(1));
+        time_until(&mut world, |world| matches!(steps(world)[0], StepState::Failed { .. }));
+        assert_eq!(steps(&world)[1..], [StepState::Waiting, StepState::Waiting], "{world}");
+        world.documents.roll = world.documents.roll.as_ref().map(|roll| roll.resume().expect("resumed"));
+        time_until_done(&mut world, 2);
+    }
+}
+
+#[test]
+fn a_kill_of_the_first_changed_broker_does_not_stop_the_roll() {
+    for fault in [KillBroker(0), Down(0, Halt::Crash, SEC)] {
+        for mut world in rolling("", RollVerb::Restart) {
+            world.changes_settings = true;
+            time_until(&mut world, |world| steps(world)[0] != StepState::Waiting);
+            world.go(&[Pass(55 * SEC), fault.clone()]);
+            time_until_done(&mut world, 0);
+            assert!(time_until_done(&mut world, 1) >= MIN, "{world}");
+        }
     }
 }
 

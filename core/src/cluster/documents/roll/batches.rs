@@ -59,7 +59,10 @@ impl RollDoc {
         };
         let down_together = self.steps.iter().enumerate().filter(is_down_together);
         let is_done = own.is_some_and(|(_, step)| matches!(step.state, StepState::Done { .. }));
+        let restart = if self.verb == RollVerb::Restart { own } else { None };
+        let changes = restart.and_then(|(_, step)| step.changes.clone()).unwrap_or_default();
         RollSeen {
+            untried: changes.into_iter().filter(|role| !self.has_tried(*role)).collect(),
             id: self.id.clone(),
             batch: own.and_then(|(index, _)| self.batch_of(index)),
             down_together: down_together.map(|(_, step)| NodeName::new(&step.node)).collect(),
