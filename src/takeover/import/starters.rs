@@ -99,7 +99,14 @@ impl Search<'_> {
         // A relative or computed path may be in any directory that the script has named so far.
         let mut directories = BTreeSet::from(LOCAL_PROGRAMS.map(PathBuf::from));
         directories.insert(directory.to_owned());
+        // A backslash continues a command in the next line.
+        let mut command = String::new();
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.trim_start().starts_with(['#', ';'])) {
+            command.push_str(line.trim_end_matches('\\'));
+            if line.ends_with('\\') {
+                continue;
+            }
+            let line = &std::mem::take(&mut command);
             if let Some(program) = started_in(line) {
                 return Some((number, program.to_owned()));
             }

@@ -99,7 +99,7 @@ fn a_crontab_is_followed_through_its_scripts() {
     put("home/kafka/start.sh", "cd /srv/bus\n./up\n");
     put("srv/bus/up", "#!/bin/sh\nbin/kafka-server-start.sh -daemon /a\n");
     put("usr/local/bin/bus-up", "#!/bin/sh\n\"$(dirname \"$0\")\"/jvm.sh\n");
-    put("usr/local/bin/jvm.sh", "exec java -cp 'libs/*' kafka.Kafka /a\n");
+    put("usr/local/bin/jvm.sh", "exec \"$JAVACMD\" -cp 'libs/*' \\\n  kafka.Kafka /a\n");
     put("home/kafka/loop.sh", "/home/kafka/loop.sh\n");
     put("home/kafka/out", "kafka-server-start.sh: not found\n");
     put("opt/bin/zkServer.sh", "#!/bin/sh\nZOOMAIN=org.apache.zookeeper.server.quorum.QuorumPeerMain\n");

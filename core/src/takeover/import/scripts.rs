@@ -67,8 +67,11 @@ pub fn started_in(line: &str) -> Option<&str> {
             return None;
         }
         words.iter().copied().find(|word| match base(word) {
-            "zkServer.sh" => has(&["start", "start-foreground", "restart", "$1", "$@"]),
-            BROKER | ZOOKEEPER => has(&["java", "$JAVA", "${JAVA}", "kafka-run-class", "kafka-run-class.sh"]),
+            "zkServer.sh" => has(&["start", "start-foreground", "restart", "$1", "${1}", "$@", "$*"]),
+            BROKER | ZOOKEEPER => {
+                let has_variable = words.iter().any(|word| word.trim_start_matches(['$', '{']).starts_with("JAVA"));
+                has_variable || has(&["java", "kafka-run-class", "kafka-run-class.sh"])
+            }
             name => SCRIPTS.iter().any(|(script, class, ..)| *script == name && !class.is_empty()),
         })
     })
