@@ -61,18 +61,29 @@ impl World {
         vec![("status", status), ("status --cluster", of_cluster), ("why", assess(&seen))]
     }
 
-    fn note_truth(&mut self) {
-        let now = self.now;
-        let serves = |node: usize| self.serves(node) && !self.is_frozen(node);
-        let has_session = |node: &usize| self.image().is_some_and(|image| image.sessions[*node].is_some());
-        let registered = Vec::from_iter(self.all().filter(has_session));
+    /// After each change of the metadata, because the cluster may be sound for less than a second.
+    pub fn note_if_sound(&mut self) {
+        if self.is_sound() {
+            self.truth.sound = self.now;
+        }
+    }
+
+    fn is_sound(&self) -> bool {
         let are_in_sync = self.image().is_some_and(|image| {
             image
                 .partitions
                 .iter()
                 .all(|it| it.state.leader.is_some() && it.state.in_sync.len() == it.state.replicas.len())
         });
-        let is_sound = are_in_sync && self.all().all(serves);
+        are_in_sync && self.all().all(|node| self.serves(node) && !self.is_frozen(node))
+    }
+
+    fn note_truth(&mut self) {
+        let now = self.now;
+        let serves = |node: usize| self.serves(node) && !self.is_frozen(node);
+        let has_session = |node: &usize| self.image().is_some_and(|image| image.sessions[*node].is_some());
+        let registered = Vec::from_iter(self.all().filter(has_session));
+        let is_sound = self.is_sound();
         let is_hindered = |node: usize| {
             let quirks = &self.hosts[node].quirks;
             quirks.bad_replies > 0
