@@ -272,10 +272,13 @@ impl Supervisor {
             self.out.say(Notice::GateWaits { kind, denials: denials.clone() });
         }
         let locked = request.phase == Phase::SafetyAgain;
-        let is_split = denials.iter().any(|message| message.code == Code::BatchSplit);
+        let has = |code: Code| denials.iter().any(|message| message.code == code);
+        // Members of an earlier batch that are healthy again would wait for each other's share of the lock.
+        let is_back = request.is_step() && self.settling.has_settled(now, self.out.policy.settle);
+        let gives_way = has(Code::BatchSplit) || (is_back && has(Code::LockTaken));
         if (locked || kind == DownKind::Reboot) && std::mem::take(&mut request.took_lock) {
             self.cluster.unlock.schedule(now);
-        } else if is_split && self.cluster.holds_lock() {
+        } else if gives_way && self.cluster.holds_lock() {
             self.cluster.unlock.start(now);
         }
         request.enter(now + pause, Phase::Safety);

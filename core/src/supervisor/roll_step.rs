@@ -128,6 +128,9 @@ impl Supervisor {
         if shared.cluster_stop.as_ref().is_some_and(|order| order.binds == Binds::All) {
             return;
         }
+        // A new supervisor does not know that the machine has crashed in the middle of its step.
+        let had_trouble =
+            matches!(shared.roll, RollTask::Finish { verb, this_boot: false, .. } if verb != RollVerb::Reboot);
         let (id, verb, services, result) = match shared.roll.clone() {
             RollTask::Rest => return self.report_trouble(now),
             RollTask::Begin { id, verb, services } => (id, verb, services, None),
@@ -183,7 +186,7 @@ impl Supervisor {
                 Stage::Check(PollTimer::due(now))
             }
         };
-        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, had_trouble: false });
+        self.leaving = Leaving::Step(RollStep { id, verb, services, stage, had_trouble });
         self.advance_step(now);
     }
 

@@ -226,7 +226,7 @@ impl World {
     }
 
     /// How the documents name the machine, its boot and its supervisor.
-    fn identity(&self, node: usize) -> [String; 3] {
+    pub fn identity(&self, node: usize) -> [String; 3] {
         let host = &self.hosts[node];
         [node.to_string(), host.boots.to_string(), RunId(u64::from(host.instance) << 32).to_string()]
     }

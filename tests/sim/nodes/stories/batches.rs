@@ -1,5 +1,6 @@
 //! Rolling restarts with `--together`, on six nodes in three racks. Node `n` is in the rack `n % 3`.
 
+use kafka_node_core::cluster::documents::lock::Holder;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node_core::model::{Automatic, Rng, RollVerb};
 
@@ -185,6 +186,28 @@ fn a_batch_that_is_paused_or_aborted_returns_and_releases_the_lock() {
         order(&mut world, |roll| roll.abort("root"));
         wait_until(&mut world, is_quiet);
         assert!(roll(&world).done() == done + 2 && world.is_healthy(), "{world}");
+    }
+}
+
+#[test]
+fn members_that_still_share_the_lock_of_an_earlier_batch_release_it_once_they_are_healthy() {
+    for mut world in clusters() {
+        world.go(&[RollTogether(RollVerb::Restart, 2)]);
+        let steps = first_pair(&world);
+        wait_until(&mut world, |world| roll(world).has_turn(steps[0]));
+        // Another machine keeps both asking, because a node that does not ask releases the lock anyway.
+        let holder = |world: &World, node: usize| Holder {
+            machine: world.identity(node)[0].clone(),
+            node: name(node).to_string(),
+            batch: "earlier/2".to_owned(),
+            ..Holder::default()
+        };
+        world.documents.lock.holders =
+            vec![Holder { machine: "another".to_owned(), ..holder(&world, node_of_step(&world, 0)) }];
+        world.go(&[Pass(20 * SEC)]);
+        assert_eq!(restarting(&world), 0, "{world}");
+        world.documents.lock.holders = steps.map(|step| holder(&world, node_of_step(&world, step))).to_vec();
+        finish(&mut world);
     }
 }
 

@@ -101,7 +101,7 @@ fn one_crash_of_the_first_changed_broker_stops_the_roll_until_it_is_resumed() {
 
 #[test]
 fn a_kill_of_the_first_changed_broker_does_not_stop_the_roll() {
-    for fault in [KillBroker(0), Down(0, Halt::Crash, SEC)] {
+    for fault in [KillBroker(0), Down(0, Halt::PowerCut, SEC)] {
         for mut world in rolling("", RollVerb::Restart) {
             world.changes_settings = true;
             time_until(&mut world, |world| steps(world)[0] != StepState::Waiting);
@@ -126,7 +126,7 @@ fn after_a_crash_on_another_node_each_step_is_watched_for_a_minute() {
 
 #[test]
 fn a_crash_that_heals_during_a_slow_step_is_not_forgotten() {
-    for fault in [KillBroker(0), Down(0, Halt::Crash, SEC)] {
+    for fault in [KillBroker(0), Down(0, Halt::PowerCut, SEC)] {
         for mut world in rolling("", RollVerb::Restart) {
             world.go(&[SlowRecovery(1, 3 * MIN)]);
             time_until(&mut world, |world| steps(world)[1] != StepState::Waiting);
