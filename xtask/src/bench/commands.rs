@@ -151,7 +151,10 @@ fn short_commands(site: &mut Site) -> Result<()> {
 
 fn secure(site: &mut Site) -> Result<()> {
     site.time("cert create", |site| site.run(&["cert", "create"]))?;
-    site.edit("security", "[security]\nenabled = true\n")?;
+    site.edit(
+        "security",
+        &format!("[security]\nenabled = true\nbundle = \"{}/certs/{{node}}\"\n", site.dir.display()),
+    )?;
     site.time("apply: the secured ports open", |site| site.run_until(&APPLY, &[0, PAUSED]))?;
     site.end_producer();
     site.time("cert client", |site| site.run(&["cert", "client", "app", "--topic", "orders", "--group", "app"]))?;

@@ -18,7 +18,8 @@ use crate::model::{BrokerId, Rng};
 /// Two disks are level if neither has more than this many percent of its share too much. That is below [`LEAST_GAIN`],
 /// so sizes that drift after the job do not make the disks uneven at once.
 const LEVEL: u64 = 1;
-/// A replica with more than this part of the smallest share is placed first, while the small ones can still make up for it.
+/// A replica with more than this part of the smallest share is placed first in its turn, while the small ones can
+/// still make up for it.
 const HEAVY: u64 = 20;
 /// What Kafka appends to the directory of a copy: a dot, an id and `-future`.
 const COPY_SUFFIX: usize = 1 + 32 + 7;
@@ -202,7 +203,8 @@ impl<'a, 'b> Scales<'a, 'b> {
     /// largest partitions would have the busiest ones, and so few that Kafka would give it all new ones too. It depends
     /// only on the names, so the next plan continues this one.
     ///
-    /// The replicas of a partition are not copied together, so each broker begins with other partitions.
+    /// The replicas of a partition are not copied together, so each broker begins with other partitions. That comes
+    /// before the size, by which all brokers would choose the same ones.
     fn hand_over_surplus(&mut self, layout: &Layout, broker: BrokerId) {
         let heavy = self.shares.iter().min().map_or(0, |share| share / HEAVY).max(1);
         let salt = Rng::new(u64::from(broker.0.unsigned_abs())).next_u64();
@@ -212,7 +214,7 @@ impl<'a, 'b> Scales<'a, 'b> {
             let index = u64::from(index.unsigned_abs());
             let rank = replicas.iter().filter(|id| **id < broker).count() as u64;
             let turn = (of_topic + index + rank) % (replicas.len().max(1) as u64);
-            (Reverse(it.weight / heavy), turn, Rng::new(((of_topic << 32) | index) ^ salt).next_u64())
+            (turn, Reverse(it.weight / heavy), Rng::new(((of_topic << 32) | index) ^ salt).next_u64())
         });
         for index in 0..self.replicas.len() {
             let Replica { weight, at: from, is_movable, .. } = self.replicas[index];

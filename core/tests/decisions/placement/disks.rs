@@ -228,6 +228,27 @@ fn two_brokers_with_the_same_partitions_copy_different_ones() {
 }
 
 #[test]
+fn of_three_brokers_with_large_partitions_at_most_two_copy_the_same_one() {
+    let mut copies = [0; 24];
+    for id in [ONE, TWO, BrokerId(3)] {
+        let mut machine = Machine::new(&[2000, 2000]).with(12, 25 * GB, 0).with(12, 23 * GB, 0);
+        for partition in &mut machine.partitions {
+            partition.replicas.push(BrokerId(3));
+            partition.in_sync.push(BrokerId(3));
+        }
+        let mut layout = machine.layout();
+        layout.brokers = layout.brokers.into_values().map(|broker| (id, broker)).collect();
+        let disks = BrokerDisks { broker: id, ..machine.goal().disks.remove(0) };
+        for it in disks.even_out(&layout).placement.moves {
+            let Move::Directory { partition, .. } = it else { panic!("{it:?}") };
+            copies[partition] += 1;
+        }
+    }
+    let of_all = copies.iter().filter(|count| **count == 3).count();
+    assert!(of_all == 0 && copies.iter().sum::<i32>() >= 33, "{copies:?}");
+}
+
+#[test]
 fn a_new_disk_gets_small_and_large_partitions() {
     let machine = Machine::new(&[9000, 9000]).with(100, 10 * GB, 0).with(900, GB, 0).evened();
     assert!(machine.on(1).count().abs_diff(500) < 75, "{}", machine.on(1).count());
