@@ -184,7 +184,7 @@ impl Tour {
             for command in ["roll reboot --yes --detach", "roll pause", "roll resume", "roll abort"] {
                 self.run(command, "");
             }
-            drop_in(&self.bed, "queue", "kafka.properties.'queued.max.requests' = 400");
+            drop_in(&self.bed, "threads", "kafka.properties.'num.recovery.threads.per.data.dir' = 3");
             for command in ["apply --yes --detach", "apply pause", "apply resume", "apply abort"] {
                 self.run(command, "");
             }
