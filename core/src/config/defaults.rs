@@ -80,7 +80,7 @@ their names. A later file overrides only the keys and properties that it sets. L
 `log_dirs` replaces the earlier one, and a file with a `[[node]]` replaces all earlier nodes.
 
 To change a key, edit the file and copy it to every node. `kafka-node apply` then reloads kafka-node's own settings,
-except `state_dir`, and restarts the JVMs whose settings differ. `kafka-node plan --diff` shows those first.
+except `state_dir`, and changes or restarts the JVMs whose settings differ. `kafka-node plan --diff` shows those first.
 Some changes [need more steps](changes.md#changing-ports-listeners-and-roles).
 
 ```toml

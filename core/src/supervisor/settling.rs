@@ -50,7 +50,7 @@ pub(super) struct Settling {
     watch: Option<(Moment, Duration)>,
     /// That time is over, and the node has been healthy since.
     has_finished_step: bool,
-    /// How each JVM first failed by itself after the node had been healthy.
+    /// The first crash of each JVM since the node was healthy, if its settings can be the cause.
     crashes: Vec<(Role, String)>,
 }
 

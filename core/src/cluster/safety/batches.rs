@@ -305,7 +305,7 @@ impl Planner<'_> {
         let has_batch = batches.iter().any(|batch| batch.len() > 1);
         if has_batch && self.config.uses_zookeeper() {
             notes.push(
-                "create no topics meanwhile: with ZooKeeper, Kafka puts a new topic only on running brokers, so it may miss a rack for good"
+                "create no topics meanwhile: with ZooKeeper, Kafka puts a new topic only on running brokers, so the topic may permanently lack a rack"
                     .to_owned(),
             );
         }
