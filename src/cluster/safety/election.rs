@@ -22,8 +22,10 @@ use super::zookeeper_topics;
 /// How many partitions one broker gets to lead at first. A broker needs 10 to 130 ms to become the leader of one partition,
 /// and handles them one after the other. Until then, clients cannot write to these partitions.
 pub(crate) const ELECTED_AT_ONCE: usize = 4;
-/// After a round that has changed all its leaders this quickly, the next has twice as many; otherwise half.
+/// After a round whose partitions have added less than this to its time, the next has twice as many; otherwise half.
 const QUICK_ROUND: Duration = Duration::from_millis(400);
+/// What a round can take however few partitions it has. With a controller of Kafka 3.9, each takes that long (measured).
+const LONGEST_DELAY: Duration = Duration::from_millis(500);
 const MOST_AT_ONCE: usize = 64;
 /// If a new leader is not ready after this time, continue with the next partitions.
 pub(crate) const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
@@ -85,10 +87,12 @@ pub(crate) async fn elect(
     }
     let mut controller = cluster.controller_address().map(|address| connector.client(address));
     let (mut moved, mut refused) = (0, None);
-    let (mut done, mut at_once) = (0, ELECTED_AT_ONCE);
+    let mut done = 0;
+    let mut pace = Pace::default();
     loop {
-        let each = queues.values().flat_map(|(_, all)| batch(all, done, at_once));
-        let (partitions, quick): (Vec<(&str, i32)>, _) = (each.copied().collect(), Deadline::after(QUICK_ROUND));
+        let at_once = pace.at_once;
+        let left_before = deadline.left();
+        let partitions = Vec::from_iter(queues.values().flat_map(|(_, all)| batch(all, done, at_once)).copied());
         if partitions.is_empty() {
             break;
         }
@@ -108,10 +112,32 @@ pub(crate) async fn elect(
             break;
         }
         done += at_once;
-        at_once =
-            if has_worked && !quick.is_over() { at_once * 2 } else { at_once / 2 }.clamp(ELECTED_AT_ONCE, MOST_AT_ONCE);
+        pace.note_round(has_worked.then(|| left_before.saturating_sub(deadline.left())));
     }
     (moved, refused)
+}
+
+/// How many partitions each new leader gets in the next round.
+struct Pace {
+    at_once: usize,
+    /// The time of the quickest round so far, which fewer partitions would not shorten.
+    delay: Duration,
+}
+
+impl Default for Pace {
+    fn default() -> Pace {
+        Pace { at_once: ELECTED_AT_ONCE, delay: LONGEST_DELAY }
+    }
+}
+
+impl Pace {
+    /// `took` is `None` if not all leaders have changed.
+    fn note_round(&mut self, took: Option<Duration>) {
+        self.delay = self.delay.min(took.unwrap_or(LONGEST_DELAY));
+        let is_quick = took.is_some_and(|took| took < self.delay + QUICK_ROUND);
+        let next = if is_quick { self.at_once * 2 } else { self.at_once / 2 };
+        self.at_once = next.clamp(ELECTED_AT_ONCE, MOST_AT_ONCE);
+    }
 }
 
 fn batch<T>(all: &[T], done: usize, at_once: usize) -> &[T] {
@@ -141,5 +167,25 @@ async fn await_leader(leader: &mut BrokerClient, partitions: &[(&str, i32)], lea
         while leads_by.left() > CHECK_PAUSE && leader.end_offset(topic, *index, leads_by.left()).await.is_err() {
             sleep(CHECK_PAUSE).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The largest of ten rounds, if each takes `delay` and `each` for a partition, in milliseconds.
+    fn largest_round(delay: u64, each: u64) -> usize {
+        let mut pace = Pace::default();
+        let next = |_| {
+            pace.note_round(Some(Duration::from_millis(delay + each * pace.at_once as u64)));
+            pace.at_once
+        };
+        (0..10).map(next).max().expect("a round")
+    }
+
+    #[test]
+    fn rounds_grow_in_spite_of_a_slow_controller_but_not_for_a_slow_broker() {
+        assert_eq!([largest_round(10, 2), largest_round(500, 2), largest_round(10, 130)], [64, 64, 8]);
     }
 }
