@@ -370,8 +370,8 @@ pub fn find_runs(runs: &RunStore) -> (FoundRuns, Vec<RunRecord>) {
         if process.is_some() {
             running.push(record.clone());
         }
-        let RunRecord { role, run, sessions, served, shutdown_announced, .. } = record;
-        found.runs.push(FoundRun { role, run, liveness, sessions, served, shutdown_announced });
+        let RunRecord { role, run, sessions, served, shutdown_announced, passed_watch, .. } = record;
+        found.runs.push(FoundRun { role, run, liveness, sessions, served, shutdown_announced, passed_watch });
     }
     (found, running)
 }

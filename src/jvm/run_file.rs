@@ -54,6 +54,8 @@ pub struct RunRecord {
     pub served: bool,
     /// See [`RunFact::ShutdownAnnounced`].
     pub shutdown_announced: bool,
+    /// See [`RunFact::PassedWatch`].
+    pub passed_watch: bool,
     /// Wall clock time of the intended start, in milliseconds since 1970. Only for display.
     pub born: Option<u64>,
     /// The process has certainly exited. The run is kept because its registration may still exist in the cluster.
@@ -113,17 +115,17 @@ pub fn alive(state_dir: &Path, record: &RunRecord) -> bool {
 impl RunRecord {
     /// A run whose process will be started during `boot`. Nothing else is known about it yet.
     pub fn intended(role: Role, run: RunId, boot: String) -> RunRecord {
-        let (served, shutdown_announced, exited) = (false, false, false);
         RunRecord {
             role,
             run,
             process: None,
             boot,
             sessions: Vec::new(),
-            served,
-            shutdown_announced,
+            served: false,
+            shutdown_announced: false,
+            passed_watch: false,
             born: None,
-            exited,
+            exited: false,
         }
     }
 
@@ -140,6 +142,7 @@ impl RunRecord {
             RunFact::Session(session) => session.put_last(&mut self.sessions),
             RunFact::Served => self.served = true,
             RunFact::ShutdownAnnounced => self.shutdown_announced = true,
+            RunFact::PassedWatch => self.passed_watch = true,
         }
     }
 
@@ -156,6 +159,7 @@ impl RunRecord {
             ("session", (!sessions.is_empty()).then(|| sessions.join(","))),
             ("served", set(self.served)),
             ("retired", set(self.shutdown_announced)),
+            ("watched", set(self.passed_watch)),
             ("ended", set(self.exited)),
         ];
         let fields = fields.into_iter().filter_map(|(name, value)| Some(format!(" {name}={}", value?)));
@@ -260,6 +264,7 @@ fn run(fields: &str) -> Option<RunRecord> {
     }
     record.served = fields.get("served") == Some(&"1");
     record.shutdown_announced = fields.get("retired") == Some(&"1");
+    record.passed_watch = fields.get("watched") == Some(&"1");
     record.born = fields.get("born").and_then(|born| born.parse().ok());
     record.exited = fields.get("ended") == Some(&"1");
     Some(record)
@@ -468,6 +473,7 @@ mod tests {
             sessions: vec![SessionId(0x1000_0421_9af0_0000), SessionId(-2)],
             served: true,
             shutdown_announced: true,
+            passed_watch: true,
             born: Some(1_795_000_000_123),
             exited: true,
             ..plain(Role::Kafka, 0x1a2c, 78)
@@ -488,7 +494,7 @@ mod tests {
         let later = records().text().replace("run role", "run fds=3,4 role");
         assert_eq!(parse(&later), Ok(records()));
         let line = "run role=kafka run=1a2c pid=78 start=987 boot=0e1f6a52-7b0c-4b7c-9d5d-1f2e3d4c5b6a born=1795000000123 \
-                    session=0x100004219af00000,0xfffffffffffffffe served=1 retired=1 ended=1";
+                    session=0x100004219af00000,0xfffffffffffffffe served=1 retired=1 watched=1 ended=1";
         assert_eq!(records().text().lines().nth(3), Some(line));
     }
 

@@ -19,6 +19,7 @@ pub struct Entry {
     pub sessions: Vec<i64>,
     pub served: bool,
     pub shutdown_announced: bool,
+    pub passed_watch: bool,
 }
 
 /// The whole record.
@@ -37,6 +38,7 @@ impl Record {
             sessions: Vec::new(),
             served: false,
             shutdown_announced: false,
+            passed_watch: false,
         });
     }
 
@@ -52,6 +54,7 @@ impl Record {
         match fact {
             RunFact::Served => entry.served = true,
             RunFact::ShutdownAnnounced => entry.shutdown_announced = true,
+            RunFact::PassedWatch => entry.passed_watch = true,
             RunFact::Session(session) => {
                 entry.sessions.retain(|known| *known != session.0);
                 entry.sessions.push(session.0);
@@ -83,6 +86,7 @@ impl Record {
             sessions: entry.sessions.iter().map(|session| SessionId(*session)).collect(),
             served: entry.served,
             shutdown_announced: entry.shutdown_announced,
+            passed_watch: entry.passed_watch,
         });
         FoundRuns { runs: runs.collect() }
     }

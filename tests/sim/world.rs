@@ -680,7 +680,10 @@ impl World {
             Action::UseSettings { .. } => {}
             Action::RecordIntervention(_) | Action::KeepFenced { .. } | Action::ForgetReplacement => {}
             Action::ResignController => {}
-            Action::RecordFact { fact: RunFact::Served | RunFact::ShutdownAnnounced, .. } | Action::SyncSnapshots => {}
+            Action::RecordFact {
+                fact: RunFact::Served | RunFact::ShutdownAnnounced | RunFact::PassedWatch, ..
+            }
+            | Action::SyncSnapshots => {}
             Action::RestartInPlace if observer.stopping && self.is_maintenance() => {
                 hold!(finish_only_when_all_down(observer))
             }

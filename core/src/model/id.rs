@@ -113,6 +113,8 @@ pub enum RunFact {
     /// kafka-node is about to tell the controllers that the broker shuts down. From then on they keep the broker out of
     /// every ISR, until a new process registers (`BrokerRegistrationInControlledShutdownChange`, Kafka 3.9 and 4.3.1).
     ShutdownAnnounced,
+    /// The run has passed its watch under load in a rolling restart, which can end before `[reboot] settle`.
+    PassedWatch,
 }
 
 /// The kind of a service. A node has a quorum member, which is a ZooKeeper server or a controller, and a broker. A

@@ -339,7 +339,15 @@ mod tests {
         let liveness = Liveness::Alive { pid: 9, age: Duration::ZERO };
         let (role, run, sessions) = (Role::Kafka, RunId(1), Vec::new());
         let past = FoundRuns {
-            runs: vec![FoundRun { role, run, liveness, sessions, served: true, shutdown_announced: false }],
+            runs: vec![FoundRun {
+                role,
+                run,
+                liveness,
+                sessions,
+                served: true,
+                shutdown_announced: false,
+                passed_watch: false,
+            }],
         };
         let mut node = Supervisor::new(Policy::from_config(&config, RunId(2)), &past, at(0), Rng::new(1));
         let purpose = Purpose::Step { roll: "r".to_owned(), verb: RollVerb::Reboot, services: Vec::new() };

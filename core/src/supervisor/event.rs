@@ -327,6 +327,8 @@ pub struct FoundRun {
     pub served: bool,
     /// The controllers were told that this broker shuts down, or may have been told.
     pub shutdown_announced: bool,
+    /// See [`RunFact::PassedWatch`].
+    pub passed_watch: bool,
 }
 
 /// Whether a run is alive.

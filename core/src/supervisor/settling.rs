@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, Role, WaitReason};
+use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, Role, RunFact, WaitReason};
 
-use super::event::{FoundRun, FoundRuns, Liveness, Probe};
+use super::event::{Action, FoundRun, FoundRuns, Liveness, Probe};
 use super::fallback::is_own_failure;
 use super::node::Supervisor;
 use super::poll_timer::{PollTimer, earliest};
@@ -56,8 +56,9 @@ pub(super) struct Settling {
 
 impl Settling {
     pub(super) fn new(now: Moment, past: &FoundRuns, settle: Duration) -> Settling {
-        let is_old = |run: &FoundRun| matches!(run.liveness, Liveness::Alive { age, .. } if age >= settle);
-        let is_steady = !past.runs.is_empty() && past.runs.iter().all(is_old);
+        let is_proven =
+            |run: &FoundRun| matches!(run.liveness, Liveness::Alive { age, .. } if age >= settle || run.passed_watch);
+        let is_steady = !past.runs.is_empty() && past.runs.iter().all(is_proven);
         Settling { is_steady, in_doubt_since: Some(now), ..Settling::default() }
     }
 
@@ -159,9 +160,22 @@ impl Supervisor {
         };
         let since = self.settling.watch.map_or(now, |(since, _)| since);
         self.settling.watch = Some((since, lasts));
-        self.settling.has_finished_step = now.since(since) >= lasts;
-        self.settling.is_steady |= self.settling.has_finished_step && lasts < policy.settle;
-        self.settling.has_finished_step
+        let has_passed = now.since(since) >= lasts;
+        self.settling.is_steady |= has_passed && lasts < policy.settle;
+        if has_passed && !self.settling.has_finished_step && !lasts.is_zero() {
+            self.record_watch();
+        }
+        self.settling.has_finished_step = has_passed;
+        has_passed
+    }
+
+    /// Each `apply` begins with a reload. Without this record, one that follows a roll would wait for the young JVMs.
+    fn record_watch(&mut self) {
+        for service in self.jvms.iter() {
+            if let Some(run) = service.run() {
+                self.out.act(Action::RecordFact { role: service.role(), run: run.id, fact: RunFact::PassedWatch });
+            }
+        }
     }
 
     /// The JVM of `role` has exited.

@@ -543,7 +543,15 @@ fn a_session_is_closed_before_it_is_known_how_its_broker_died() {
 fn an_adopted_broker_whose_shutdown_was_announced_is_restarted_and_the_reason_said() {
     let run = |role, run, sessions, retired| {
         let liveness = Liveness::Alive { pid: 10, age: Duration::from_secs(60) };
-        FoundRun { role, run: RunId(run), liveness, sessions, served: true, shutdown_announced: retired }
+        FoundRun {
+            role,
+            run: RunId(run),
+            liveness,
+            sessions,
+            served: true,
+            shutdown_announced: retired,
+            passed_watch: false,
+        }
     };
     let runs = vec![run(Role::Controller, 1, vec![], false), run(Role::Kafka, 2, vec![SessionId(26)], true)];
     let mut driver = Driver::after(Roles { zookeeper: false, controller: true, kafka: true }, &FoundRuns { runs });

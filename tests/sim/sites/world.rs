@@ -148,6 +148,7 @@ impl World {
             sessions: vec![SessionId(self.nodes[node].session)],
             served: true,
             shutdown_announced: false,
+            passed_watch: false,
         };
         let policy = match &self.controllers {
             Some(controllers) => Policy::from_config(&controllers.configs[node], RunId(2)),

@@ -188,7 +188,15 @@ fn a_stop_does_not_wait_for_a_broker_that_the_controllers_reject() {
 fn adopts(zookeeper: u64, kafka: u64, task: RollTask) -> Driver {
     let run = |role, run| {
         let liveness = Liveness::Alive { pid: 10, age: Duration::from_secs(60) };
-        FoundRun { role, run: RunId(run), liveness, sessions: Vec::new(), served: true, shutdown_announced: false }
+        FoundRun {
+            role,
+            run: RunId(run),
+            liveness,
+            sessions: Vec::new(),
+            served: true,
+            shutdown_announced: false,
+            passed_watch: false,
+        }
     };
     let runs = vec![run(Role::ZooKeeper, zookeeper), run(Role::Kafka, kafka)];
     let mut driver = Driver::after(Roles::BOTH, &FoundRuns { runs });

@@ -248,6 +248,7 @@ impl World {
                         RunFact::Session(session) => session.put_last(&mut found.sessions),
                         RunFact::Served => found.served = true,
                         RunFact::ShutdownAnnounced => found.shutdown_announced = true,
+                        RunFact::PassedWatch => found.passed_watch = true,
                     }
                 }
             }
@@ -291,7 +292,15 @@ impl World {
 
     fn note_spawn(&mut self, node: usize, role: Role, run: RunId) {
         let liveness = Liveness::Dead;
-        let found = FoundRun { role, run, liveness, sessions: Vec::new(), served: false, shutdown_announced: false };
+        let found = FoundRun {
+            role,
+            run,
+            liveness,
+            sessions: Vec::new(),
+            served: false,
+            shutdown_announced: false,
+            passed_watch: false,
+        };
         self.hosts[node].machine.state.runs.push((found, self.now));
         self.send(MS, node, Event::Spawned { role, run, pid: pid_of(run) });
     }

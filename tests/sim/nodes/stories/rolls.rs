@@ -59,6 +59,16 @@ fn a_reload_of_all_nodes_does_not_delay_the_first_step() {
 }
 
 #[test]
+fn a_reload_soon_after_a_roll_does_not_delay_the_next_one() {
+    for mut world in rolling("", RollVerb::Restart) {
+        time_until_done(&mut world, 2);
+        world.go(&[Pass(2 * SEC), Reload(0), Reload(1), Reload(2), Pass(5 * SEC), Roll(RollVerb::Restart)]);
+        assert_eq!(steps(&world)[2], StepState::Waiting, "{world}");
+        assert_eq!(are_long(&mut world), [false; 3], "{world}");
+    }
+}
+
+#[test]
 fn only_the_first_node_with_changed_settings_is_watched_for_a_minute() {
     for mut world in rolling("", RollVerb::Restart) {
         world.changes_settings = true;

@@ -154,8 +154,15 @@ fn a_crash_is_counted_and_starts_only_the_controller_again() {
 #[test]
 fn an_adopted_voter_is_kept_until_the_broker_is_released() {
     let (role, liveness) = (Role::Kafka, Liveness::Alive { pid: 10, age: to_duration(SEC) });
-    let found =
-        FoundRun { role, run: ADOPTED, liveness, sessions: Vec::new(), served: false, shutdown_announced: false };
+    let found = FoundRun {
+        role,
+        run: ADOPTED,
+        liveness,
+        sessions: Vec::new(),
+        served: false,
+        shutdown_announced: false,
+        passed_watch: false,
+    };
     let mut node = Node::new(ReadinessLevel::Serving, vec![found]);
     node.supervisor.recall_voter_only(node.moment());
     // `Supervisor::new` has asked for one probe of the broker before that.
