@@ -1,5 +1,5 @@
 //! What other programs make of ours: Java, journald, systemd-analyze, rpm, dpkg, lintian, Ansible, groff, promtool,
-//! firewalld and ufw. Some of these tests need root.
+//! Node.js, firewalld and ufw. Some of these tests need root.
 //!
 //! `cargo test` leaves this program out. `cargo xtask test` installs what it needs and runs it. A test fails if its
 //! program is missing.
@@ -18,6 +18,7 @@ mod java;
 mod journald;
 mod monitoring;
 mod package;
+mod page;
 #[path = "../support/release.rs"]
 mod release;
 mod root_unit;

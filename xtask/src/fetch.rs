@@ -337,6 +337,7 @@ pub const GZIP: Program = ("gzip", "gzip", "gzip");
 pub const LINTIAN: Program = ("lintian", "lintian", "lintian");
 pub const ANSIBLE: Program = ("ansible-playbook", "ansible-core", "ansible-core");
 pub const ANSIBLE_LINT: Program = ("ansible-lint", "ansible-lint", "python3-ansible-lint");
+pub const NODE_JS: Program = ("node", "nodejs", "nodejs");
 pub const CHROMIUM: Program = ("chromium", "chromium", "chromium");
 /// A client with librdkafka.
 pub const KCAT: Program = ("kcat", "kcat", "kcat");

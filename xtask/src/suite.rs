@@ -18,7 +18,7 @@ use clap::{Args, ValueEnum};
 use crate::cargo::cargo;
 use crate::fetch::{
     self, ANSIBLE, ANSIBLE_LINT, DPKG_DEB, GPG, GPG_AGENT, GROFF, JOURNALCTL, KCAT, KERBEROS, LINTIAN, MKFS_EXT4,
-    RPMBUILD, RPMSIGN, XFS_IO,
+    NODE_JS, RPMBUILD, RPMSIGN, XFS_IO,
 };
 use crate::process::{self, ProcessId};
 use crate::task::{KAFKA_3, KAFKA_4, Task, check_interrupt, name, seconds};
@@ -436,7 +436,8 @@ fn last_release(task: &Task) -> Result<PathBuf> {
 /// Downloads what the tests on real JVMs need.
 fn fetch_all(task: &Task) -> Result<Variables> {
     let kafka_home = fetch::fetch(task)?.kafka_home;
-    let programs = [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, KCAT, MKFS_EXT4, XFS_IO];
+    let programs =
+        [RPMBUILD, DPKG_DEB, LINTIAN, ANSIBLE, ANSIBLE_LINT, GROFF, JOURNALCTL, KCAT, MKFS_EXT4, NODE_JS, XFS_IO];
     fetch::programs(task, &[&programs[..], &[GPG, GPG_AGENT, RPMSIGN]].concat(), "the tests need them")?;
     Ok([
         ("KAFKA_NODE_TEST_KAFKA_HOME", kafka_home),
