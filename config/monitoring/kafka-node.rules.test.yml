@@ -418,3 +418,27 @@ tests:
               summary: "kafka-node slows the producers, because disks would get full; run kafka-node disks for what uses the space"
               runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaproducersslowed"
       - {alertname: KafkaProducersSlowed, eval_time: 2m}
+  # All nodes report stopped work, which is one alert.
+  - interval: 1m
+    input_series:
+      - {series: "kafka_node_waiting_seconds{instance=\"a:9645\",service=\"kafka\",reason=\"work-stopped\"}", values: "0+60x4 stale"}
+      - {series: "kafka_node_waiting_seconds{instance=\"b:9645\",service=\"controller\",reason=\"work-stopped\"}", values: "0+60x4 stale"}
+      - {series: "kafka_node_waiting_seconds{instance=\"a:9645\",service=\"kafka\",reason=\"backup-failed\"}", values: "_ 0+60x3 stale"}
+    alert_rule_test:
+      - {alertname: KafkaWorkStopped, eval_time: 1m}
+      - alertname: KafkaWorkStopped
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {"severity": "warning"}
+            exp_annotations:
+              summary: "a rolling restart, a change or an upgrade has stopped after a failure; run kafka-node why on any node for the cause"
+              runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaworkstopped"
+      - {alertname: KafkaWorkStopped, eval_time: 5m}
+      - {alertname: KafkaBackupFailed, eval_time: 0m}
+      - alertname: KafkaBackupFailed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {"instance": "a:9645", "severity": "warning"}
+            exp_annotations:
+              summary: "the regular backup of a:9645 fails; run journalctl -u kafka-node-backup on that node for the cause"
+              runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkabackupfailed"

@@ -106,6 +106,18 @@ groups:
         annotations:
           summary: "an upgrade of Kafka has been unfinished for a week; run kafka-node upgrade status"
           runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaupgradeunfinished"
+      - alert: KafkaWorkStopped
+        expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason="work-stopped"}) > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "a rolling restart, a change or an upgrade has stopped after a failure; run kafka-node why on any node for the cause"
+          runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkaworkstopped"
+      - alert: KafkaBackupFailed
+        expr: max without (service, reason) (kafka_node_waiting_seconds{reason="backup-failed"})
+        labels: {severity: warning}
+        annotations:
+          summary: "the regular backup of {{ $labels.instance }} fails; run journalctl -u kafka-node-backup on that node for the cause"
+          runbook: "/usr/share/doc/kafka-node/docs/guides/runbooks.md#kafkabackupfailed"
       - alert: KafkaNodeDocumentDamaged
         expr: max without (instance, service, reason) (kafka_node_waiting_seconds{reason=~"document-damaged|order-unproven"}) > 60
         labels: {severity: warning}

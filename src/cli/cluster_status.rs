@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::assessment::{Assessment, NodeState, Subject, Warning, assess, shortages};
+use crate::assessment::{Assessment, Level, NodeState, PartitionCount, Subject, Warning, assess, shortages};
 use crate::cluster::documents::fingerprint::is_same_configuration;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::CLUSTER_TIMEOUT;
@@ -133,13 +133,10 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
         rows.iter_mut().for_each(|row| row.truncate(PLAIN_COLUMNS));
     }
     let mut text = table(&rows, "");
-    let partitions: usize = status.view.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let PartitionCount { all, under_replicated, offline, .. } = status.partitions;
     text.push_str(&match lacks_partitions(status) {
         true => "\npartitions: unknown\n".to_owned(),
-        false => format!(
-            "\npartitions: {partitions}, {} under-replicated, {} offline\n",
-            status.under_replicated, status.offline_partitions
-        ),
+        false => format!("\npartitions: {all}, {under_replicated} under-replicated, {offline} offline\n"),
     });
     if status.config.ensemble.is_external {
         let servers = status.view.members.iter().map(|member| format!("{} {}", member.node, state(member.state)));
@@ -189,8 +186,8 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
 /// The warnings that the table and the other lines do not show. What could not be read goes to stderr.
 fn warning_lines(assessment: &Assessment) -> String {
     let is_missing = |it: &&Warning| match it.subject {
-        Subject::State => !fits_into_table(it),
-        Subject::Partitions => it.code == Code::Offline,
+        Subject::State => !fits_into_table(it) || !it.remedy.is_empty(),
+        Subject::Partitions => it.level == Level::Critical,
         Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code),
     };
     let mut text = String::new();
@@ -280,7 +277,8 @@ fn row(status: &ClusterStatus<'_>, assessment: &Assessment, node: &Node) -> Row 
                 Some(false) => "differs",
                 None => "?",
             };
-            let lasting = status.presence(node).map_or_else(|| "?".to_owned(), |it| Span(it.seen.lasting).to_string());
+            let lasting =
+                status.presence(node).map_or_else(|| "?".to_owned(), |it| Span(it.lasting_at(&status.now)).to_string());
             [online.seen.version.clone(), same.to_owned(), lasting]
         }
         (None, Ok(_)) => ["-"; 3].map(str::to_owned),

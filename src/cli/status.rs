@@ -246,13 +246,14 @@ fn services(report: &StatusReport, now: SystemTime) -> Vec<Row> {
 }
 
 fn reasons(report: &StatusReport, colours: Colours) -> Vec<Row> {
-    report
-        .waiting_for
-        .iter()
-        .map(|waiting| {
-            vec![format!("{}:", waiting.service), coded(&colours.code(waiting.code.as_str()), &waiting.text)]
-        })
-        .collect()
+    let mut rows = Vec::new();
+    for WaitingReport { service, code, text, remedy, .. } in &report.waiting_for {
+        rows.push(vec![format!("{service}:"), coded(&colours.code(code.as_str()), text)]);
+        if !remedy.is_empty() {
+            rows.push(vec![String::new(), format!("help: {remedy}")]);
+        }
+    }
+    rows
 }
 
 /// Leaves out the severity of normal events, so that warnings and errors stand out.

@@ -93,11 +93,13 @@ pub struct PresenceReport {
     pub watchdog_off: Option<WatchdogOff>,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PartitionCounts {
     pub all: usize,
     pub under_replicated: usize,
+    pub under_min_isr: usize,
+    pub under_min_isr_topics: String,
     pub offline: usize,
 }
 

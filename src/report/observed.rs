@@ -47,8 +47,10 @@ impl StatusReport {
 
     pub(crate) fn statement(&self) -> Statement {
         let is_healthy = self.is_healthy();
-        let waits =
-            self.waiting_for.iter().map(|it| Warning::of_wait(&it.service, it.code.clone(), &it.text, is_healthy));
+        let waits = self
+            .waiting_for
+            .iter()
+            .map(|it| Warning::of_wait(&it.service, it.code.clone(), &it.text, &it.remedy, is_healthy));
         let troubles = self.troubles.iter().map(|it| {
             let text = format!("{} (in {} log records, last {} ago)", it.text, it.records, self.ago(&it.last));
             Warning::new(Level::Warning, it.code.clone(), text, &it.remedy).of_service(&it.service)
@@ -66,6 +68,7 @@ impl StatusReport {
             warnings: waits.chain(losses).chain(troubles).chain(certificates).collect(),
             shortages: self.shortages.clone(),
             seconds_left: Statement::seconds_left(&self.figures.space),
+            silent_members: self.waiting_for.iter().flat_map(|it| it.silent.iter().cloned()).collect(),
         }
     }
 

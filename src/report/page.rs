@@ -30,6 +30,8 @@ pub const SCRIPT: &str = include_str!("page/refresh.js");
 pub const POLICY: &str = "default-src 'none'; script-src 'self'; connect-src 'self'; style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'";
 /// How many events the page shows.
 const EVENTS: usize = 12;
+/// A longer word in a table may break anywhere.
+const LONGEST_WORD: usize = 30;
 
 /// `cluster` is `None` before the first read. `started` is the last start of the node, if the history contains one.
 pub fn render(
@@ -80,8 +82,9 @@ pub fn render(
 
 fn this_node(html: &mut Html, report: &StatusReport, hour: &LastHour) {
     let (node, age) = (&report.node, |at: &str| ago(at, &report.figures.at));
-    html.tag("<h2>This node: ").text(&node.name).tag("</h2>\n<p id=\"status\">").text(&node.status);
-    html.tag(" <small>for ").text(age(&node.since)).tag(", since ").text(&node.since).tag("</small></p>\n");
+    html.tag("<h2>This node: ").text(&node.name).tag("</h2>\n<p class=\"soft\">").text(capital(&node.state));
+    html.tag(" for ").text(age(&node.since)).tag(", since ").text(&node.since).tag("</p>\n");
+    html.tag("<p id=\"status\">").text(&node.status).tag("</p>\n");
     graphs::render(html, report, hour);
     html.tag("<div class=\"cards services\">");
     table(html, "Services", &["Service", "State", "For", "Restarts", "Memory", "Heap"], 4, services(report, age));
@@ -123,6 +126,10 @@ fn table(html: &mut Html, title: &'static str, heads: &[&'static str], numbers: 
         for (at, (head, text)) in heads.iter().zip(row).enumerate() {
             match at {
                 0 => html.tag("<th role=\"rowheader\" scope=\"row\">").text(text).tag("</th>"),
+                // It may be an operator's text, such as a URL.
+                _ if text.split(' ').any(|word| word.len() > LONGEST_WORD) => {
+                    html.cell(head, false).tag("<span class=\"long\">").text(text).tag("</span></td>")
+                }
                 _ => html.cell(head, at + numbers >= heads.len()).text(text).tag("</td>"),
             };
         }

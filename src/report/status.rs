@@ -179,6 +179,12 @@ pub struct WaitingReport {
     /// When the service began to wait.
     #[serde(default)]
     pub since: String,
+    /// What to do; empty if the sentence says it, or if nothing is necessary.
+    #[serde(default)]
+    pub remedy: String,
+    /// Only of `quorum`: the nodes whose members do not respond.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<String>,
 }
 
 /// A known trouble that a running JVM reports.
@@ -270,6 +276,8 @@ impl StatusReport {
             code: waiting.reason.code().into(),
             text: waiting.reason.to_string(),
             since: waits.get(&(waiting.role, waiting.reason.code())).map(|since| time_of(*since)).unwrap_or_default(),
+            remedy: view.next_step(waiting),
+            silent: waiting.reason.silent_members(),
         });
         let waiting_for = waiting_for.collect();
         let figures = Figures::default();
@@ -442,7 +450,9 @@ mod tests {
             r#""kafka":{"state":"starting","pid":3,"run":"a1","since":"2026-01-01T00:00:10Z","restarts":1,"#,
             r#""readiness":"started","last_exit":{"at":"2026-01-01T00:00:08Z","cause":"signal","#,
             r#""detail":"SIGKILL that kafka-node did not send","remedy":"look for the kernel's OOM killer (journalctl -k), or find out who sent the signal"}}},"#,
-            r#""waiting_for":[{"service":"kafka","code":"broker-starting","text":"the broker is starting","since":"2026-01-01T00:00:11Z"}],"#,
+            r#""waiting_for":[{"service":"kafka","code":"broker-starting","text":"the broker is starting","since":"2026-01-01T00:00:11Z","#,
+            r#""remedy":"kafka-node has restarted it after an exit (SIGKILL that kafka-node did not send); "#,
+            r#"look for the kernel's OOM killer (journalctl -k), or find out who sent the signal"}],"#,
             r#""events":[{"at":"2026-01-01T00:00:10.500Z","severity":"warning","service":"zookeeper","#,
             r#""text":"zookeeper lost its quorum and waits for the election of a leader; kafka-node does not restart it"}],"#,
             r#""history":[{"at":"2026-01-01T00:00:08.000Z","kind":"kill","text":"SIGKILL"}],"#,

@@ -21,6 +21,7 @@ mod old_port;
 mod orphans;
 mod probes;
 mod questions;
+mod regular_backup;
 mod reporter;
 mod safety_metric;
 mod saver;

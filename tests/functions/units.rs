@@ -67,6 +67,7 @@ const KNOWN_TO_219: &[Allowed] = &[
     service("StandardError", 0, "journal"),
     service("Type", 0, "notify; oneshot"),
     service("NotifyAccess", 0, "main"),
+    service("ExecStartPost", 0, "the backup clears its mark after a success"),
     service("ExecStartPre", 0, "the same as ExecStart"),
     service("ExecStart", 0, "without a prefix, or with -"),
     service("ExecReload", 0, "with $MAINPID"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kafka_node::model::{
     Awaited, BrokerId, DownKind, ExitCause, HangKind, Intervention, NodeName, NodeState, OffScope, Remedy, Restraint,
-    Role, SessionId, WaitReason, WatchdogOff, WorkCommand, reason_line, with_state,
+    Role, SessionId, StoppedWork, WaitReason, WatchdogOff, WorkCommand, reason_line, with_state,
 };
 
 use super::codes_in_source::codes_of;
@@ -68,6 +68,8 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         StopDeferred { recovering: false },
         Gate { kind: DownKind::Stop, denials: Vec::new(), left: None },
         ResumeAwaited(Awaited::AfterFirstNode(WorkCommand::Roll)),
+        WorkStopped(StoppedWork { work: WorkCommand::Roll, node: "n2".to_owned(), reason: text() }),
+        BackupFailed { since },
         LockHeld { healthy_for: since, settle: since },
         DocumentDamaged { text: text() },
         OrderUnproven { text: text() },

@@ -47,3 +47,19 @@ fn rules_and_board_name_metrics_that_there_are() {
         assert!(unknown.is_empty(), "{unknown:?}");
     }
 }
+
+#[test]
+fn the_manual_has_a_runbook_for_each_alert_and_says_whether_it_pages() {
+    let manual = include_str!("../../docs/guides/monitoring.md");
+    let runbooks = include_str!("../../docs/guides/runbooks.md");
+    let rules = file("kafka-node.rules.yml");
+    let alerts = Vec::from_iter(rules.split("- alert: ").skip(1));
+    let rows = Vec::from_iter(manual.lines().filter(|line| line.starts_with("| [`Kafka")));
+    assert_eq!(rows.len(), alerts.len());
+    for rule in alerts {
+        let name = rule.lines().next().expect("a name");
+        let pages = if rule.contains("severity: critical") { "| **yes** |" } else { "| no |" };
+        assert!(rows.iter().any(|row| row.contains(&format!("`{name}`")) && row.ends_with(pages)), "{name}");
+        assert!(runbooks.contains(&format!("### {name}\n")), "{name}");
+    }
+}

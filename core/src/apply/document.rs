@@ -19,7 +19,9 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::membership::moves::{DEFAULT_THROTTLE, Memory, Mode, Moving};
 use crate::membership::placement::Job;
 use crate::model::documents::APPLY;
-use crate::model::{BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, WorkKind, WorkTask};
+use crate::model::{
+    BrokerId, ChangeSeen, NodeName, Objection, ObjectionCode, StoppedWork, WorkCommand, WorkKind, WorkTask,
+};
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
@@ -196,6 +198,10 @@ impl Procedure for ApplyDoc {
             moves: change.moving.progress.clone().filter(|_| matches!(change.flow.stage(), Some(Stage::Move { .. }))),
             task: question.or(change.flow.admission()).or(work),
         })
+    }
+
+    fn stopped(&self, roll: Option<&RollDoc>) -> Option<StoppedWork> {
+        self.flow()?.current_state(roll).as_stopped(WorkCommand::Apply)
     }
 
     fn is_complete(&self) -> bool {

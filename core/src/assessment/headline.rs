@@ -10,6 +10,8 @@ use super::warning::{Level, Warning};
 
 /// The line names the nodes that are not healthy if their names fit into this many bytes.
 const NAMES_LIMIT: usize = 40;
+/// An operator has asked for these states.
+const PLANNED: [NodeState; 2] = [NodeState::Restarting, NodeState::Stopping];
 
 pub(super) fn of(seen: &Observation, nodes: &[NodeVerdict], warnings: &[Warning]) -> String {
     let all = seen.nodes.len();
@@ -22,22 +24,35 @@ pub(super) fn of(seen: &Observation, nodes: &[NodeVerdict], warnings: &[Warning]
         _ => format!("{count} partitions are {what}"),
     };
     let has = |code: Code| warnings.iter().any(|it| it.code == code);
-    let count = seen.partitions.unwrap_or_default();
+    let count = seen.partitions.clone().unwrap_or_default();
 
     let mut parts = Vec::new();
     if count.offline > 0 {
         parts.push(partitions(count.offline, "offline"));
     }
-    let faulty = named(&|state| state.is_fault() && state != NodeState::Restarting);
+    match count.refusing {
+        0 => {}
+        1 => parts.push("1 partition refuses writes".to_owned()),
+        count => parts.push(format!("{count} partitions refuse writes")),
+    }
+    let faulty = named(&|state| state.is_fault() && !PLANNED.contains(&state));
     if !faulty.is_empty() {
         let names = faulty.join(", ");
         let names = if names.len() <= NAMES_LIMIT { format!(": {names}") } else { String::new() };
         parts.push(format!("{} of {all} nodes {} not healthy{names}", faulty.len(), is(faulty.len())));
     }
-    parts
-        .extend(named(&|state| state == NodeState::Restarting).iter().map(|name| format!("node {name} is restarting")));
-    if count.offline == 0 && count.under_replicated > 0 {
+    for planned in PLANNED {
+        match named(&|state| state == planned).as_slice() {
+            [] => {}
+            [name] => parts.push(format!("node {name} is {}", planned.as_str())),
+            names => parts.push(format!("{} of {all} nodes are {}", names.len(), planned.as_str())),
+        }
+    }
+    if count.offline + count.refusing == 0 && count.under_replicated > 0 {
         parts.push(partitions(count.under_replicated, "under-replicated"));
+    }
+    if has(Code::WorkStopped) {
+        parts.push("planned work has stopped".to_owned());
     }
     let unknown = named(&|state| matches!(state, NodeState::Unknown | NodeState::NoReport)).len();
     if unknown > 0 {

@@ -10,6 +10,7 @@
 mod headline;
 mod nodes;
 mod observation;
+mod partitions;
 pub mod shortages;
 mod warning;
 
@@ -21,13 +22,13 @@ use serde::{Deserialize, Serialize};
 use crate::model::{Code, Span};
 
 pub use nodes::{NodeState, NodeVerdict};
-pub use observation::{NodeObservation, Observation, PartitionCount, Statement, Supervisor, Surroundings};
+pub use observation::{NodeObservation, Observation, Statement, Supervisor, Surroundings};
+pub use partitions::PartitionCount;
 pub use warning::{Level, Subject, Warning};
 
 /// A read of the cluster that is older says nothing about the present.
 pub const READ_LASTS: Duration = Duration::from_secs(10);
-/// The same for a supervisor's count of the partitions, which it repeats after 10 s, or up to 90 s if that takes long.
-const COUNT_LASTS: Duration = Duration::from_secs(120);
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assessment {
     /// The worst level of a node or a warning. Notes do not count.
@@ -63,11 +64,13 @@ impl Assessment {
 pub fn assess(seen: &Observation) -> Assessment {
     let mut warnings = Vec::new();
     let mut verdicts = Vec::new();
+    let quorum = nodes::Quorum::of(&seen.nodes);
     for node in seen.nodes.iter().filter(|it| !it.is_out_of_sight()) {
-        verdicts.push(nodes::judge(node, seen.age, &mut warnings));
+        verdicts.push(nodes::judge(node, seen.age, quorum, &mut warnings));
     }
     warnings.extend(of_shortages(seen));
-    warnings.extend(of_partitions(seen));
+    warnings.extend(partitions::warnings(seen));
+    warnings.extend(of_stopped_work(seen));
     warnings.extend(seen.warnings.iter().cloned());
     if seen.age > READ_LASTS {
         let text = format!("this is the cluster as of {} ago", Span(seen.age));
@@ -80,6 +83,16 @@ pub fn assess(seen: &Observation) -> Assessment {
     let levels = verdicts.iter().map(|it| it.level).chain(warnings.iter().map(|it| it.level));
     let level = levels.filter(|level| *level != Level::Note).max().unwrap_or(Level::Unknown);
     Assessment { level, headline: headline::of(seen, &verdicts, &warnings), nodes: verdicts, warnings }
+}
+
+/// Each supervisor reports it, but it is no fault of its node. A view that reads the documents may have it already.
+fn of_stopped_work(seen: &Observation) -> Option<Warning> {
+    if seen.warnings.iter().any(|it| it.code == Code::WorkStopped) {
+        return None;
+    }
+    let statements = seen.nodes.iter().filter_map(NodeObservation::statement);
+    let mut present = statements.filter(|it| it.age.is_zero()).flat_map(|it| &it.warnings);
+    present.find(|it| it.code == Code::WorkStopped).map(|it| Warning { service: None, ..it.clone() })
 }
 
 fn of_shortages(seen: &Observation) -> Vec<Warning> {
@@ -98,29 +111,4 @@ fn of_shortages(seen: &Observation) -> Vec<Warning> {
         warning.with_age(statement.map_or(Duration::ZERO, |it| it.age))
     };
     shortages::with_overloads(shortages::join(of_nodes), &brokers).into_iter().map(warning).collect()
-}
-
-fn of_partitions(seen: &Observation) -> Vec<Warning> {
-    let Some(count) = seen.partitions else {
-        let is_explained = seen.warnings.iter().any(|it| it.code == Code::Unread);
-        let has_brokers = seen.nodes.iter().any(|it| it.serves_clients);
-        let unknown = Warning::new(Level::Unknown, Code::Unread, "the state of the partitions is unknown", "");
-        return Vec::from_iter((has_brokers && !is_explained).then_some(unknown));
-    };
-    let warning = |level, code, number: usize, what: &str| {
-        let verb = if number == 1 { "is" } else { "are" };
-        let text = format!("{number} of {} partitions {verb} {what}", count.all);
-        let warning = Warning { subject: Subject::Partitions, ..Warning::new(level, code, text, "") };
-        (number > 0).then(|| warning.with_age(count.age))
-    };
-    // The safety check's sentence also names the partitions.
-    let unnamed = if seen.warnings.iter().any(|it| it.code == Code::Offline) { 0 } else { count.offline };
-    let mut warnings = Vec::from_iter(warning(Level::Critical, Code::Offline, unnamed, "offline"));
-    warnings.extend(warning(Level::Warning, Code::UnderReplicated, count.under_replicated, "under-replicated"));
-    if count.age > COUNT_LASTS && seen.age <= READ_LASTS {
-        let text = format!("the partitions were last counted {} ago", Span(count.age));
-        warnings
-            .push(Warning { age_seconds: count.age.as_secs(), ..Warning::new(Level::Unknown, Code::Unread, text, "") });
-    }
-    warnings
 }

@@ -85,8 +85,29 @@ impl NodeState {
     }
 }
 
+/// What it means if a quorum member responds, but does not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Quorum {
+    /// A node goes down as planned, and a majority of the members remains. They may have to elect a leader.
+    MayElect,
+    ShouldServe,
+}
+
+impl Quorum {
+    pub(super) fn of(nodes: &[NodeObservation]) -> Quorum {
+        let goes_down = |it: &NodeObservation| it.is_restarting || it.statement().is_some_and(|it| it.is_stopping);
+        let members = nodes.iter().filter(|it| it.member.is_some());
+        let remaining = members.clone().filter(|it| member_responds(it) && !goes_down(it));
+        if nodes.iter().any(goes_down) && remaining.count() > members.count() / 2 {
+            Quorum::MayElect
+        } else {
+            Quorum::ShouldServe
+        }
+    }
+}
+
 /// Adds the node's warnings to `all`, but not its shortages. `read_age` is that of the facts about its JVMs.
-pub(super) fn judge(node: &NodeObservation, read_age: Duration, all: &mut Vec<Warning>) -> NodeVerdict {
+pub(super) fn judge(node: &NodeObservation, read_age: Duration, quorum: Quorum, all: &mut Vec<Warning>) -> NodeVerdict {
     let (mut state, mut warnings) = match &node.supervisor {
         Supervisor::Says(statement) if statement.is_stopping => stopping(node, statement),
         Supervisor::Says(statement) => reporting(node, statement, read_age),
@@ -99,8 +120,17 @@ pub(super) fn judge(node: &NodeObservation, read_age: Duration, all: &mut Vec<Wa
     };
     if node.is_restarting && (state.is_fault() || state == NodeState::NoReport) {
         state = NodeState::Restarting;
-        let of_state = warnings.iter_mut().filter(|it| it.subject == Subject::State);
-        of_state.for_each(|it| it.level = it.level.min(Level::Warning));
+        for warning in warnings.iter_mut().filter(|it| it.subject == Subject::State) {
+            warning.level = warning.level.min(Level::Warning);
+            // Only the node's own reasons know more than that it is down.
+            if warning.service.is_none() {
+                "wait; kafka-node roll status shows its step".clone_into(&mut warning.remedy);
+            }
+        }
+    } else if state == NodeState::NotHealthy && quorum == Quorum::MayElect && only_awaits_election(node, &warnings) {
+        state = NodeState::HasWarnings;
+        warnings.retain(|it| it.subject != Subject::State);
+        warnings.push(of_state(Level::Warning, Code::Quorum, "the quorum elects a leader after a planned stop", ""));
     }
     let shortages = node.statement().into_iter().flat_map(|it| &it.shortages);
     let levels = warnings.iter().map(|it| it.level).chain(shortages.map(|it| Warning::of_shortage(it).level));
@@ -111,8 +141,15 @@ pub(super) fn judge(node: &NodeObservation, read_age: Duration, all: &mut Vec<Wa
     NodeVerdict { name: node.name.clone(), level, state, age_seconds: age.as_secs() }
 }
 
+fn only_awaits_election(node: &NodeObservation, warnings: &[Warning]) -> bool {
+    let mut faults = warnings.iter().filter(|it| it.subject == Subject::State);
+    let is_of_election = |it: &Warning| matches!(it.code, Code::Quorum | Code::MembersNotServing | Code::InSyncUnread);
+    let is_silent = node.member.is_some() && !member_responds(node);
+    node.registered != Some(false) && !is_silent && faults.all(is_of_election)
+}
+
 fn reporting(node: &NodeObservation, statement: &Statement, read_age: Duration) -> (NodeState, Vec<Warning>) {
-    let mut warnings = Vec::from_iter(statement.warnings.iter().map(|it| it.clone().with_age(statement.age)));
+    let mut warnings = Vec::from_iter(own_warnings(statement).map(|it| it.with_age(statement.age)));
     // A statement that is newer than the read has the last word about its own JVMs.
     let fault = if statement.age < read_age { None } else { fault_of_jvms(node) };
     if !statement.is_healthy {
@@ -165,7 +202,7 @@ fn stopping(node: &NodeObservation, statement: &Statement) -> (NodeState, Vec<Wa
             vec![of_state(Level::Critical, Code::NodesAbsent, "kafka-node has stopped", help)],
         );
     }
-    let mut warnings = statement.warnings.clone();
+    let mut warnings = Vec::from_iter(own_warnings(statement));
     if warnings.iter().all(|it| it.subject != Subject::State) {
         warnings.push(of_state(Level::Critical, Code::NodeUnwell, "kafka-node is stopping it", ""));
     }
@@ -173,8 +210,13 @@ fn stopping(node: &NodeObservation, statement: &Statement) -> (NodeState, Vec<Wa
     (NodeState::Stopping, warnings)
 }
 
+/// Without what is about the whole cluster.
+fn own_warnings(statement: &Statement) -> impl Iterator<Item = Warning> {
+    statement.warnings.iter().filter(|it| it.code != Code::WorkStopped).cloned()
+}
+
 fn absent(node: &NodeObservation) -> (NodeState, Vec<Warning>) {
-    let help = "run systemctl status kafka-node on that node";
+    let help = "run systemctl status kafka-node on that node; to start it: systemctl start kafka-node; during a takeover: kafka-node takeover";
     if any_jvm_responds(node) {
         let text =
             "kafka-node does not report, but its JVMs run: it is starting or has stopped, or the node runs plain Kafka";
@@ -211,6 +253,11 @@ fn fault_of_jvms(node: &NodeObservation) -> Option<Warning> {
         let unregistered = of_state(Level::Critical, Code::BrokersMissing, "its broker is not registered", help);
         return Some(if is_dead { machine_is_silent() } else { unregistered });
     }
+    if node.is_missed_in_quorum && node.member.is_none() {
+        let text = "its quorum member does not respond to this node";
+        let help = "check the network of both nodes, and run kafka-node why on that one";
+        return Some(of_state(Level::Critical, Code::MembersNotServing, text, help));
+    }
     let (role, state) = node.member?;
     let what = match state {
         MemberState::Serving { .. } => return None,
@@ -221,11 +268,15 @@ fn fault_of_jvms(node: &NodeObservation) -> Option<Warning> {
 }
 
 fn any_jvm_responds(node: &NodeObservation) -> bool {
-    node.registered == Some(true) || node.member.is_some_and(|(_, state)| state != MemberState::Silent)
+    node.registered == Some(true) || member_responds(node)
+}
+
+fn member_responds(node: &NodeObservation) -> bool {
+    node.member.is_some_and(|(_, state)| state != MemberState::Silent)
 }
 
 fn machine_is_silent() -> Warning {
-    of_state(Level::Critical, Code::NodesAbsent, "the machine does not respond", "")
+    of_state(Level::Critical, Code::NodesAbsent, "the machine does not respond", "check its power and its network")
 }
 
 fn of_state(level: Level, code: Code, text: &str, remedy: &str) -> Warning {

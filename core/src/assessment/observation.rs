@@ -6,10 +6,11 @@ use std::time::Duration;
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
 use crate::config::{Config, Node};
-use crate::model::{self, BrokerReadiness, Code, DiskUse, NodeFacts, Presence, Role, Shortage};
+use crate::model::{self, BrokerReadiness, Code, DiskUse, NodeFacts, Presence, PublishedReason, Role, Shortage};
 use crate::supervisor::{NodeView, Waiting};
 
 use super::READ_LASTS;
+use super::partitions::PartitionCount;
 use super::warning::{Level, Subject, Warning};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct NodeObservation {
     /// `None` if it has no quorum member, or if that was not asked.
     pub member: Option<(Role, MemberState)>,
     pub machine_responds: Option<bool>,
+    /// The node that looks has no quorum, and gets no response from this node's member.
+    pub is_missed_in_quorum: bool,
     /// It has begun its step of a rolling restart.
     pub is_restarting: bool,
 }
@@ -64,14 +67,8 @@ pub struct Statement {
     pub shortages: Vec<Shortage>,
     /// Until its first disk is full.
     pub seconds_left: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionCount {
-    pub all: usize,
-    pub under_replicated: usize,
-    pub offline: usize,
-    pub age: Duration,
+    /// While it has no quorum: the nodes whose members do not respond to it.
+    pub silent_members: Vec<String>,
 }
 
 /// What a supervisor knows about the rest of the cluster from its usual probes.
@@ -163,9 +160,16 @@ impl Observation {
     pub fn add_own(&mut self, name: &str, own: Statement, surroundings: &Surroundings) {
         let find = |list: &[(String, bool)], node: &str| list.iter().find(|it| it.0 == node).map(|it| it.1);
         let mut is_outdated = self.age > READ_LASTS;
+        let lacks_quorum = own.warnings.iter().any(|it| it.code == Code::Quorum);
         for node in &mut self.nodes {
-            node.machine_responds = find(&surroundings.machines, &node.name);
+            node.is_missed_in_quorum = own.silent_members.contains(&node.name);
             let listed = find(&surroundings.brokers, &node.name);
+            // Without a quorum, a broker does not learn that another one has gone. And this node may be the one that
+            // is cut off.
+            if lacks_quorum && listed == Some(true) {
+                continue;
+            }
+            node.machine_responds = find(&surroundings.machines, &node.name);
             if listed.is_some() && (node.registered.is_none() || !self.age.is_zero()) {
                 is_outdated |= node.registered != listed;
                 node.registered = listed;
@@ -176,9 +180,9 @@ impl Observation {
         }
         // A read is exact, while a supervisor in a large cluster only confirms its count by a sample.
         self.partitions = if is_outdated {
-            surroundings.partitions.or(self.partitions)
+            surroundings.partitions.clone().or(self.partitions.take())
         } else {
-            self.partitions.or(surroundings.partitions)
+            self.partitions.take().or_else(|| surroundings.partitions.clone())
         };
     }
 }
@@ -191,7 +195,8 @@ impl NodeObservation {
 
     /// Whether the view has no fact about it, and expects none. An assessment leaves it out.
     pub(super) fn is_out_of_sight(&self) -> bool {
-        self.supervisor == Supervisor::NotAsked && !self.serves_clients && self.machine_responds != Some(false)
+        let is_missed = self.machine_responds == Some(false) || self.is_missed_in_quorum;
+        self.supervisor == Supervisor::NotAsked && !self.serves_clients && !is_missed
     }
 
     pub(super) fn statement(&self) -> Option<&Statement> {
@@ -208,14 +213,17 @@ impl Statement {
         let is_in_sync = view.services.iter().all(|it| it.readiness.is_none_or(|it| it == BrokerReadiness::InSync));
         let has_fault = view.waiting_for.iter().any(|it| Code::from(it.reason.code()).is_fault());
         let is_healthy = view.ready && is_in_sync && !has_fault;
-        let warning = |Waiting { role, reason }: &Waiting| {
-            Warning::of_wait(role.as_str(), reason.code().into(), &reason.to_string(), is_healthy)
+        let warning = |waiting: &Waiting| {
+            let Waiting { role, reason } = waiting;
+            let remedy = view.next_step(waiting);
+            Warning::of_wait(role.as_str(), reason.code().into(), &reason.to_string(), &remedy, is_healthy)
         };
         Statement {
             is_healthy,
             is_stopping: view.state == model::NodeState::Stopping,
             warnings: view.waiting_for.iter().map(warning).collect(),
             shortages,
+            silent_members: view.waiting_for.iter().flat_map(|it| it.reason.silent_members()).collect(),
             ..Statement::default()
         }
     }
@@ -231,12 +239,13 @@ impl Statement {
             subject: Subject::State,
             ..Warning::new(Level::Critical, code, text, remedy)
         };
-        let mut warnings = Vec::new();
-        if let Some((code, text)) = &facts.held {
-            warnings.push(of_state(code.clone(), text, ""));
-        } else if let Some(Shortage { code, text, remedy }) = facts.absence() {
-            warnings.push(of_state(code, &text, &remedy));
-        } else if !is_healthy && !is_stopping && !status.is_empty() {
+        let of_reason = |PublishedReason { service, code, text, remedy }: &PublishedReason| {
+            Warning::of_wait(service, code.clone(), text, remedy, is_healthy)
+        };
+        let mut warnings = Vec::from_iter(facts.absence().map(|it| of_state(it.code, &it.text, &it.remedy)));
+        warnings.extend(facts.reasons.iter().map(of_reason));
+        let has_cause = warnings.iter().any(|it| it.subject == Subject::State);
+        if !is_healthy && !is_stopping && !has_cause && !status.is_empty() {
             warnings.push(of_state(Code::NodeUnwell, status, "run kafka-node why on that node"));
         }
         warnings.extend(facts.gone_back().map(|text| Warning::new(Level::Critical, Code::FormerSettings, text, "")));
@@ -245,31 +254,12 @@ impl Statement {
             warnings.push(Warning::new(Level::Warning, code.clone(), text, remedy));
         }
         let seconds_left = Statement::seconds_left(&facts.disks);
-        Statement { is_healthy, is_stopping, age, warnings, shortages: facts.shortages.clone(), seconds_left }
+        let shortages = facts.shortages.clone();
+        Statement { is_healthy, is_stopping, age, warnings, shortages, seconds_left, silent_members: Vec::new() }
     }
 
     pub fn seconds_left(disks: &[DiskUse]) -> Option<u64> {
         disks.iter().filter_map(|disk| disk.seconds_left).min()
-    }
-}
-
-impl PartitionCount {
-    /// `None` if there are no partitions only because they could not be read.
-    pub fn of(view: &ClusterSnapshot) -> Option<PartitionCount> {
-        let partitions = || view.topics.iter().flat_map(|topic| &topic.partitions);
-        let count = PartitionCount {
-            all: partitions().count(),
-            under_replicated: partitions().filter(|it| it.replicas.iter().any(|id| !it.in_sync.contains(id))).count(),
-            offline: partitions().filter(|it| it.leader.is_none()).count(),
-            age: Duration::ZERO,
-        };
-        (count.all > 0 || view.unread.is_empty()).then_some(count)
-    }
-
-    pub fn counted(counts: &model::Partitions, age: Duration) -> PartitionCount {
-        let [all, under_replicated, offline] =
-            [counts.all, counts.under_replicated, counts.offline].map(|it| it as usize);
-        PartitionCount { all, under_replicated, offline, age }
     }
 }
 

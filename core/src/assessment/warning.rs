@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::keys::Outsider;
 use crate::cluster::documents::presence::OVERDUE;
-use crate::model::{Code, ObjectionCode, SafetyMessage, Shortage, Span};
+use crate::model::{Code, ObjectionCode, SafetyMessage, Shortage, Span, StoppedWork};
+
+use super::partitions;
 
 /// How urgent a fact is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,29 +76,34 @@ impl Warning {
     }
 
     /// A reason for which `service` waits, on a node that `is_healthy` all the same, or is not.
-    pub fn of_wait(service: &str, code: Code, text: &str, is_healthy: bool) -> Warning {
+    pub fn of_wait(service: &str, code: Code, text: &str, remedy: &str, is_healthy: bool) -> Warning {
         let (level, subject) = match code {
             // An operator has asked for these.
             Code::LockHeld | Code::ResumeAwaited | Code::WatchdogOff | Code::Gate => (Level::Note, Subject::Other),
             Code::FormerSettings | Code::LogDirectory => (Level::Critical, Subject::Other),
+            Code::WorkStopped | Code::BackupFailed => (Level::Warning, Subject::Other),
             _ if is_healthy => (Level::Warning, Subject::Other),
             _ => (Level::Critical, Subject::State),
         };
-        Warning { subject, ..Warning::new(level, code, text, "").of_service(service) }
+        Warning { subject, ..Warning::new(level, code, text, remedy).of_service(service) }
+    }
+
+    pub fn of_stopped(stopped: &StoppedWork) -> Warning {
+        Warning::new(Level::Warning, Code::WorkStopped, stopped.to_string(), stopped.next_step())
     }
 
     /// What the safety check says about the whole cluster; `None` if an assessment has its own words for that.
     pub fn of_problem(SafetyMessage { code, text }: &SafetyMessage) -> Option<Warning> {
-        let (level, subject) = match code {
+        let level = match code {
             Code::NodesAbsent | Code::NodeUnwell | Code::BrokersMissing | Code::UnderReplicated | Code::LockTaken => {
                 return None;
             }
-            Code::Offline => (Level::Critical, Subject::Partitions),
-            Code::Unread => (Level::Unknown, Subject::Other),
-            Code::DocumentDamaged | Code::ClusterStop => (Level::Warning, Subject::Other),
-            _ => (Level::Note, Subject::Other),
+            Code::Offline => return Some(partitions::offline(text)),
+            Code::Unread => Level::Unknown,
+            Code::DocumentDamaged | Code::ClusterStop => Level::Warning,
+            _ => Level::Note,
         };
-        Some(Warning { subject, ..Warning::new(level, code.clone(), text, "") })
+        Some(Warning::new(level, code.clone(), text, ""))
     }
 
     /// `text` names the node whose clock differs.
@@ -118,7 +125,7 @@ impl Warning {
     }
 
     pub fn of_service(self, service: &str) -> Warning {
-        Warning { service: Some(service.to_owned()), ..self }
+        Warning { service: Some(service.replace(char::is_control, "?")), ..self }
     }
 
     /// The nodes, or "cluster".

@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::{
     Awaited, BrakeFacts, ChangeSeen, Code, DiskUse, NodeName, PortClients, ResourceUse, Role, SafetyMessage, SessionId,
-    Shortage, UpgradeSeen, WatchdogOff, free_percent,
+    Shortage, StoppedWork, UpgradeSeen, WatchdogOff, free_percent,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -119,6 +119,12 @@ pub struct NodeFacts {
     /// The code and the sentence if a check holds back the start of a JVM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<(Code, String)>,
+    /// What the node waits for, as its own `why` says it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<PublishedReason>,
+    /// Since when the node is healthy, by the clock of `sent_at`. The age of a presence also begins again at a switch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub healthy_since: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceUse>,
     /// The node's own clock when it sent these facts, in milliseconds since 1970.
@@ -143,6 +149,15 @@ pub struct NodeFacts {
     pub keys: Option<Vec<String>>,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublishedReason {
+    pub service: String,
+    pub code: Code,
+    pub text: String,
+    pub remedy: String,
+}
+
 /// The last time in which a broker did not serve, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
@@ -158,18 +173,28 @@ pub struct Gap {
 const FACTS_LAST: u64 = 5 * 60_000;
 /// The same for facts with `resources`.
 const RESOURCES_LAST: u64 = 60_000;
+/// The same for facts with `reasons`, whose sentences have times and counts.
+const REASONS_LAST: u64 = 10_000;
+/// `healthy_since` is calculated from two clocks, so it varies by some milliseconds.
+const SAME_TIME: u64 = 1000;
 /// Where the classes of a disk's write time begin, in microseconds. A node with a slow disk compares itself by them.
 pub(crate) const WRITE_CLASSES: [u64; 3] = [0, 20_000, 100_000];
 
 impl NodeFacts {
     /// Whether these facts need not replace the `stored` ones. A jump of the clock replaces them at once.
     pub fn is_like(&self, stored: &NodeFacts) -> bool {
-        let lifetime = if self.resources.is_some() { RESOURCES_LAST } else { FACTS_LAST };
-        let is_recent = match (self.sent_at, stored.sent_at) {
-            (Some(now), Some(then)) => now.abs_diff(then) < lifetime,
-            (now, then) => now == then,
+        let lifetime = match self.resources {
+            _ if !self.reasons.is_empty() => REASONS_LAST,
+            Some(_) => RESOURCES_LAST,
+            None => FACTS_LAST,
         };
-        is_recent && self.steady_part() == stored.steady_part()
+        let is_within = |limit: u64, new: Option<i64>, old: Option<i64>| match (new, old) {
+            (Some(new), Some(old)) => new.abs_diff(old) < limit,
+            _ => new == old,
+        };
+        is_within(lifetime, self.sent_at, stored.sent_at)
+            && is_within(SAME_TIME, self.healthy_since, stored.healthy_since)
+            && self.steady_part() == stored.steady_part()
     }
 
     /// Without the figures that change all the time: with ZooKeeper each change costs a synced write.
@@ -179,7 +204,9 @@ impl NodeFacts {
             disk_write_micros: usage.disk_write_micros.and_then(class),
             ..ResourceUse::default()
         };
-        let mut facts = NodeFacts { sent_at: None, resources: self.resources.as_ref().map(coarse), ..self.clone() };
+        let resources = self.resources.as_ref().map(coarse);
+        let mut facts = NodeFacts { sent_at: None, healthy_since: None, resources, ..self.clone() };
+        facts.reasons.iter_mut().for_each(|reason| reason.text.clear());
         for slowdown in facts.shortages.iter_mut().filter(|it| it.is_slowdown()) {
             *slowdown = Shortage::new(slowdown.code.clone(), "", "");
         }
@@ -276,6 +303,8 @@ pub struct SharedState {
     /// The long work that waits for a person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited: Vec<Awaited>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<StoppedWork>,
     /// The last change of `kafka-node apply` has completed all its stages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_applied: bool,

@@ -60,8 +60,11 @@ codes! {
     PacketLoss = "packet-loss",
     /// No node publishes it. It stands for a slowdown that all brokers have.
     ClusterOverloaded = "cluster-overloaded",
+    /// Nor this one: partitions are below `min.insync.replicas`.
+    WritesRefused = "writes-refused",
 
     // Reasons to wait.
+    BackupFailed = "backup-failed",
     BehindInSync = "behind-in-sync",
     ControllerSilent = "controller-silent",
     DiskStalled = "disk-stalled",
@@ -77,6 +80,7 @@ codes! {
     ResumeAwaited = "resume-awaited",
     TakenOut = "taken-out",
     WatchdogOff = "watchdog-off",
+    WorkStopped = "work-stopped",
     ZooKeeperSilent = "zookeeper-silent",
 
     // What a read of the cluster finds.

@@ -41,6 +41,7 @@ mod fields;
 mod id;
 mod loss;
 mod machine;
+mod next_step;
 mod notice;
 mod objection;
 mod outcome;
@@ -51,6 +52,7 @@ mod resources;
 pub mod settings;
 mod shortage;
 mod size;
+mod stopped_work;
 mod switches;
 mod time;
 mod upgrade;
@@ -67,8 +69,8 @@ pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{
     ALL_POWER_OFF, Binds, Caution, ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome,
-    NodeFacts, Presence, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepNote, StepResult,
-    SystemOutcome, Witness,
+    NodeFacts, Presence, PublishedReason, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepNote,
+    StepResult, SystemOutcome, Witness,
 };
 pub use code::Code;
 pub(crate) use denial::MOST_NAMED;
@@ -94,6 +96,7 @@ pub(crate) use resources::DiskLoad;
 pub use resources::{ResourceUse, SlowDisk};
 pub use shortage::{BrakeFacts, DiskUse, Reserve, Shortage, free_percent};
 pub use size::{GIB, HeapOption, MIB, jvm_size, parse_size, per_second, size};
+pub use stopped_work::StoppedWork;
 pub use switches::{ActionOff, SwitchChange, Switches, TOKEN_WITHHELD};
 pub use time::{Moment, Rng, Span, date_and_time, since_1970, systemd_span};
 pub use upgrade::{Migration, MigrationPhase, Release, UpgradeSeen, WorkKind, WorkTask};

@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::denial::List;
 use super::{
     Awaited, BrokerId, Doubt, DownKind, ExitCause, HangKind, Intervention, Need, NodeName, Remedy, Restraint, Role,
-    SafetyMessage, SessionId, Span, WatchdogOff,
+    SafetyMessage, SessionId, Span, StoppedWork, WatchdogOff,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -202,6 +202,11 @@ pub enum WaitReason {
     LockHeld { healthy_for: Duration, settle: Duration },
     #[error("{0}")]
     ResumeAwaited(Awaited),
+    #[error("{0}")]
+    WorkStopped(StoppedWork),
+    /// `since` the first attempt that has not succeeded.
+    #[error("the regular backup has been failing for {}", Span(*.since))]
+    BackupFailed { since: Duration },
     /// A document that the nodes share cannot be parsed. `text` names it, and the command that repairs it.
     #[error("{text}")]
     DocumentDamaged { text: String },
@@ -258,6 +263,12 @@ impl WaitReason {
                 | WaitReason::ReplicasLost { .. }
                 | WaitReason::MetadataOlder { .. }
         )
+    }
+
+    /// The nodes without which there is no quorum.
+    pub fn silent_members(&self) -> Vec<String> {
+        let WaitReason::Quorum { silent, .. } = self else { return Vec::new() };
+        silent.iter().map(NodeName::to_string).collect()
     }
 
     /// The stable code for `waiting_for[].code` in `status --json`. `docs/reference/codes.md` has a line for each code.
@@ -317,6 +328,8 @@ impl WaitReason {
             WaitReason::Gate { .. } => "gate",
             WaitReason::LockHeld { .. } => "lock-held",
             WaitReason::ResumeAwaited(_) => "resume-awaited",
+            WaitReason::WorkStopped(_) => "work-stopped",
+            WaitReason::BackupFailed { .. } => "backup-failed",
             WaitReason::DocumentDamaged { .. } => "document-damaged",
             WaitReason::OrderUnproven { .. } => "order-unproven",
             WaitReason::ControlledShutdown { .. } => "controlled-shutdown",

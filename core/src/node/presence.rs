@@ -1,8 +1,11 @@
 //! What the node tells the other supervisors, and how it keeps its own slowness from delaying that.
 
+use std::time::Duration;
+
 use crate::cluster::store::succession::Attempts;
 use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
-use crate::model::{Automatic, Moment, NodeFacts, Notice, Presence, Shortage};
+use crate::model::{Automatic, Moment, NodeFacts, Notice, Presence, PublishedReason, Shortage, WaitReason};
+use crate::supervisor::{NodeView, Waiting};
 
 use super::messages::{Job, Now};
 use super::wiring::Node;
@@ -20,17 +23,17 @@ pub(super) struct PresenceLeader {
 impl Node {
     /// Adds what the watches know to the supervisor's `presence`. The runtime adds the facts that only people read.
     pub(super) fn complete_presence(&mut self, now: Now, ask: u64, presence: &mut Presence) {
+        let before_now = |age: Duration| i64::try_from(now.since_1970.saturating_sub(age).as_millis()).ok();
         let mut facts = NodeFacts {
             shortages: self.shortages(now.moment),
             waits_to_stop: self.supervisor.waits_to_stop(),
             started_after_stop: self.supervisor.started_after_stop(),
             taken_out: self.supervisor.taken_out_for().map(str::to_owned),
-            held: self
-                .supervisor
-                .first_blocker()
-                .map(|it| (it.code().into(), it.to_string().chars().take(LONGEST_REASON).collect())),
+            held: self.supervisor.first_blocker().map(|it| (it.code().into(), shortened(it))),
+            reasons: self.supervisor.view(now.moment).published_reasons(),
+            healthy_since: self.supervisor.healthy_for(now.moment).and_then(before_now),
             resources: self.resource_use(now.moment),
-            sent_at: i64::try_from(now.since_1970.as_millis()).ok(),
+            sent_at: before_now(Duration::ZERO),
             gap: self.power_cut.gap,
             knows_actions: true,
             can_wait: true,
@@ -56,5 +59,42 @@ impl Node {
             let would = format!("let another broker lead {PRESENCE_TOPIC} for this slow one");
             self.announce(Notice::WouldAct { action: Automatic::MovePresenceLeader, would });
         }
+    }
+}
+
+impl NodeView {
+    /// The reasons that the views of the other nodes show for this one.
+    pub fn published_reasons(&self) -> Vec<PublishedReason> {
+        let publish = |waiting: &Waiting| PublishedReason {
+            service: waiting.role.to_string(),
+            code: waiting.reason.code().into(),
+            text: shortened(&waiting.reason),
+            remedy: self.next_step(waiting),
+        };
+        self.waiting_for.iter().filter(|it| is_news_to_others(&it.reason)).map(publish).collect()
+    }
+}
+
+/// The other nodes read the shared documents themselves, and some facts have a field of their own.
+fn is_news_to_others(reason: &WaitReason) -> bool {
+    !matches!(
+        reason,
+        WaitReason::LockHeld { .. }
+            | WaitReason::Gate { .. }
+            | WaitReason::ResumeAwaited(_)
+            | WaitReason::WorkStopped(_)
+            | WaitReason::DocumentDamaged { .. }
+            | WaitReason::OrderUnproven { .. }
+            | WaitReason::WatchdogOff(_)
+            | WaitReason::FormerSettings { .. }
+            | WaitReason::TakenOut { .. }
+    )
+}
+
+fn shortened(reason: &WaitReason) -> String {
+    let text = reason.to_string();
+    match text.char_indices().nth(LONGEST_REASON) {
+        Some((end, _)) => format!("{}... (kafka-node why on that node has the rest)", &text[..end]),
+        None => text,
     }
 }

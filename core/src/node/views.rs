@@ -2,7 +2,7 @@
 
 use crate::assessment::{Assessment, Level, Observation, Statement, Subject, Surroundings, Warning, assess};
 use crate::config::Config;
-use crate::model::{Moment, Shortage, Switches};
+use crate::model::{Code, Moment, Shortage, Switches};
 use crate::space::watch::Findings;
 use crate::supervisor::{NodeView, Supervisor};
 
@@ -66,7 +66,8 @@ impl Node {
         let warnings = self.assessment(now, config, view).warnings;
         // The line has the node's own reasons in full.
         let is_missing = |it: &&Warning| {
-            it.level >= Level::Warning && it.service.is_none() && (it.subject != Subject::State || it.nodes != [own])
+            let is_own_reason = it.service.is_some() || it.code == Code::WorkStopped;
+            it.level >= Level::Warning && !is_own_reason && (it.subject != Subject::State || it.nodes != [own])
         };
         let mut labels = Vec::from_iter(warnings.iter().filter(is_missing).map(label));
         labels.dedup();
@@ -78,7 +79,8 @@ impl Node {
     /// Whether the status line may say something else about the other brokers or the partitions than at the last call.
     pub(super) fn has_news_of_cluster(&mut self) -> bool {
         let counts = self.supervisor.partitions().unwrap_or_default();
-        let shown = (self.supervisor.brokers().len(), counts.under_replicated > 0, counts.offline > 0);
+        let faults = [counts.under_replicated, counts.under_min_isr.unwrap_or(0), counts.offline];
+        let shown = (self.supervisor.brokers().len(), faults.map(|count| count > 0));
         std::mem::replace(&mut self.shown_cluster, shown) != shown
     }
 }

@@ -69,8 +69,8 @@ pub struct Node {
     jobs: BTreeSet<JobKind>,
     /// Something has happened that the status line or the write-back may depend on.
     pub(super) has_changed: bool,
-    /// How many brokers run, and whether any partition is under-replicated, and offline.
-    pub(super) shown_cluster: (usize, bool, bool),
+    /// How many brokers run, and whether any partition is under-replicated, refuses writes, and is offline.
+    pub(super) shown_cluster: (usize, [bool; 3]),
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -101,7 +101,7 @@ impl Node {
             reminders: Reminders::default(),
             jobs: BTreeSet::new(),
             has_changed: true,
-            shown_cluster: (0, false, false),
+            shown_cluster: (0, [false; 3]),
             outputs: VecDeque::new(),
         };
         // The switch comes first, because the other events may lead to an action.

@@ -398,12 +398,22 @@ pub struct WatchdogView {
 }
 
 impl NodeView {
+    /// What an operator should do about `waiting`; may be empty.
+    pub fn next_step(&self, waiting: &Waiting) -> String {
+        let service = self.services.iter().find(|service| service.role == waiting.role);
+        waiting.reason.next_step(service.and_then(|service| service.last_exit.as_ref()).map(|(_, cause)| cause))
+    }
+
     /// Since when this node is healthy and waits for nothing: then there is time for work that can wait.
     pub fn healthy_since(&self) -> Option<Moment> {
         let is_remark = |it: &Waiting| {
             matches!(
                 it.reason,
-                WaitReason::WatchdogOff(_) | WaitReason::BudgetExhausted { .. } | WaitReason::ResumeAwaited(_)
+                WaitReason::WatchdogOff(_)
+                    | WaitReason::BudgetExhausted { .. }
+                    | WaitReason::ResumeAwaited(_)
+                    | WaitReason::WorkStopped(_)
+                    | WaitReason::BackupFailed { .. }
             )
         };
         let idle = self.ready && self.waiting_for.iter().all(is_remark);

@@ -131,6 +131,11 @@ impl Supervisor {
         if is_in_doubt { Health::InDoubt } else { Health::Failing }
     }
 
+    /// For how long the other nodes have been able to rely on this one; `None` if they cannot.
+    pub(crate) fn healthy_for(&self, now: Moment) -> Option<Duration> {
+        self.settling.healthy_since.map(|since| now.since(since))
+    }
+
     pub(super) fn note_health(&mut self, now: Moment) {
         self.settling.note(now, self.health(), self.out.policy.settle);
     }

@@ -125,6 +125,8 @@ impl Supervisor {
         }
         let awaited = self.cluster.shared.iter().flat_map(|shared| &shared.awaited);
         list.extend(awaited.map(|awaited| Waiting { role, reason: WaitReason::ResumeAwaited(*awaited) }));
+        let stopped = self.cluster.shared.iter().flat_map(|shared| &shared.stopped);
+        list.extend(stopped.map(|stopped| Waiting { role, reason: WaitReason::WorkStopped(stopped.clone()) }));
         let watchdog = self.watchdog.reasons(now, role, &self.out.policy);
         list.extend(watchdog.into_iter().map(|(role, reason)| Waiting { role, reason }));
         list

@@ -6,8 +6,10 @@ use kafka_node_core::assessment::{
     Level, NodeObservation, NodeState, Observation, PartitionCount, Statement, Supervisor, Surroundings, Warning,
     assess,
 };
-use kafka_node_core::cluster::safety::verdict::MemberState;
-use kafka_node_core::model::{Code, NodeFacts, Presence, QuorumRole, Role, Shortage};
+use kafka_node_core::cluster::safety::verdict::{ClusterSnapshot, MemberState, TopicSeen};
+use kafka_node_core::model::{
+    BrokerId, Code, NodeFacts, PartitionSeen, Presence, PublishedReason, QuorumRole, Role, Shortage,
+};
 
 const FOLLOWER: MemberState = MemberState::Serving { role: QuorumRole::Follower, zxid: None };
 
@@ -90,12 +92,14 @@ fn a_node_is_stopping_only_until_it_has_stopped_or_runs_plain_kafka() {
 }
 
 #[test]
-fn the_other_nodes_show_why_a_start_is_held_back() {
-    let held = Some(("replicas-lost".into(), "it has lost records; help: kafka-node recover".to_owned()));
-    let statement = Statement::published(false, "kafka down", &NodeFacts { held, ..NodeFacts::default() }, seconds(1));
+fn the_other_nodes_show_the_reason_and_the_next_step_that_a_node_has_published() {
+    let [service, text, remedy] = ["kafka", "it does not respond", "look at it"].map(str::to_owned);
+    let reasons = vec![PublishedReason { service, code: "broker-silent".into(), text, remedy }];
+    let facts = NodeFacts { reasons, ..NodeFacts::default() };
     let mut seen = cluster();
-    seen.nodes[0].supervisor = Supervisor::Says(statement);
-    assert_eq!(lines(&seen), ["n1: replicas-lost: it has lost records; help: kafka-node recover"]);
+    seen.nodes[0].supervisor = Supervisor::Says(Statement::published(false, "kafka started", &facts, seconds(1)));
+    assert_eq!(lines(&seen), ["n1: broker-silent: it does not respond"]);
+    assert_eq!(assess(&seen).warnings[0].remedy, "look at it");
 }
 
 #[test]
@@ -154,10 +158,10 @@ fn two_disks_of_one_node_stay_two_lines() {
 #[test]
 fn the_worst_comes_first_and_a_planned_wait_is_no_fault() {
     let mut seen = cluster();
-    let warnings = vec![Warning::of_wait("kafka", Code::LockHeld, "it has the lock", true)];
+    let warnings = vec![Warning::of_wait("kafka", Code::LockHeld, "it has the lock", "", true)];
     seen.nodes[0].supervisor = Supervisor::Says(Statement { warnings, ..healthy() });
     assert_eq!(assess(&seen).level, Level::Good);
-    seen.partitions = Some(PartitionCount { all: 9, under_replicated: 3, offline: 1, age: seconds(0) });
+    seen.partitions = Some(PartitionCount { all: 9, under_replicated: 3, offline: 1, ..PartitionCount::default() });
     let codes = Vec::from_iter(assess(&seen).warnings.into_iter().map(|it| it.code));
     assert_eq!(codes, [Code::Offline, Code::UnderReplicated, Code::LockHeld]);
 }
@@ -171,4 +175,89 @@ fn a_step_of_a_rolling_restart_is_no_alarm() {
     seen.nodes[1] = NodeObservation { is_restarting: true, ..down };
     let said = assess(&seen);
     assert_eq!((said.level, said.headline.as_str()), (Level::Warning, "node n2 is restarting"));
+}
+
+/// Each topic has one partition with three replicas, of which `in_sync` are in sync.
+fn with_topics(topics: &[(&str, u32)], in_sync: i32) -> Observation {
+    let topic = |(name, min_insync): &(&str, u32)| {
+        let partition = PartitionSeen {
+            index: 0,
+            leader: Some(BrokerId(1)),
+            replicas: (1..=3).map(BrokerId).collect(),
+            in_sync: (1..=in_sync).map(BrokerId).collect(),
+            reassigning: false,
+        };
+        TopicSeen { name: (*name).to_owned(), min_insync: *min_insync, partitions: vec![partition] }
+    };
+    let view = ClusterSnapshot { topics: topics.iter().map(topic).collect(), ..ClusterSnapshot::default() };
+    Observation { partitions: PartitionCount::of(&view), ..cluster() }
+}
+
+#[test]
+fn partitions_below_their_minimum_are_critical_and_named() {
+    let seen = with_topics(&[("__consumer_offsets", 2), ("logs", 1), ("orders", 2)], 1);
+    let said = assess(&seen);
+    assert_eq!((said.level, said.headline.as_str()), (Level::Critical, "2 partitions refuse writes"));
+    let expected = [
+        "cluster: writes-refused: 2 of 3 partitions are below min.insync.replicas, so writes with acks=all fail; topics: orders, __consumer_offsets",
+        "cluster: under-replicated: 3 of 3 partitions are under-replicated",
+    ];
+    assert_eq!(lines(&seen), expected);
+}
+
+#[test]
+fn partitions_at_their_minimum_are_only_a_warning() {
+    let seen = with_topics(&[("orders", 2)], 2);
+    assert_eq!(assess(&seen).level, Level::Warning);
+    let expected =
+        "cluster: under-replicated: 1 of 1 partitions is under-replicated, but none is below min.insync.replicas";
+    assert_eq!(lines(&seen), [expected]);
+}
+
+#[test]
+fn stopped_work_is_one_warning_about_the_cluster_and_no_fault_of_a_node() {
+    let mut seen = cluster();
+    let warnings = vec![Warning::of_wait("kafka", Code::WorkStopped, "it has stopped at n3", "resume it", true)];
+    for node in &mut seen.nodes {
+        node.supervisor = Supervisor::Says(Statement { warnings: warnings.clone(), ..healthy() });
+    }
+    let said = assess(&seen);
+    assert_eq!((said.level, said.headline.as_str()), (Level::Warning, "planned work has stopped"));
+    assert!(said.nodes.iter().all(|it| it.state == NodeState::Healthy), "{said:?}");
+    assert_eq!(lines(&seen), ["cluster: work-stopped: it has stopped at n3"]);
+}
+
+fn without_quorum(silent: &[&str]) -> Statement {
+    let warnings = vec![Warning::of_wait("controller", Code::Quorum, "no quorum", "", false)];
+    Statement { warnings, silent_members: silent.iter().map(|it| (*it).to_owned()).collect(), ..Statement::default() }
+}
+
+#[test]
+fn the_election_after_a_planned_stop_is_no_alarm_unless_the_majority_is_gone() {
+    let mut seen = cluster();
+    seen.nodes[0].supervisor = Supervisor::Says(Statement { is_stopping: true, ..Statement::default() });
+    seen.nodes[1].supervisor = Supervisor::Says(without_quorum(&[]));
+    seen.nodes[2].member = Some((Role::Controller, MemberState::NotServing));
+    let said = assess(&seen);
+    assert_eq!((said.level, said.headline.as_str()), (Level::Warning, "node n1 is stopping"));
+    seen.nodes[2].member = Some((Role::Controller, MemberState::Silent));
+    assert_eq!(assess(&seen).headline, "2 of 3 nodes are not healthy: n2, n3; node n1 is stopping");
+}
+
+#[test]
+fn a_node_without_a_quorum_does_not_trust_the_brokers_that_its_own_lists() {
+    let headline = |silent: &[&str]| {
+        let unasked = |node: NodeObservation| NodeObservation {
+            supervisor: Supervisor::NotAsked,
+            registered: None,
+            member: None,
+            ..node
+        };
+        let nodes = cluster().nodes.into_iter().map(unasked).collect();
+        let brokers = vec![("n1".to_owned(), true), ("n2".to_owned(), true), ("n3".to_owned(), false)];
+        let surroundings = Surroundings { brokers, ..Surroundings::default() };
+        assess(&Observation::without_read(nodes, "n1", without_quorum(silent), &surroundings)).headline
+    };
+    assert_eq!(headline(&["n2", "n3"]), "3 of 3 nodes are not healthy: n1, n2, n3");
+    assert_eq!(headline(&[]), "2 of 3 nodes are not healthy: n1, n3; the state of 1 of 3 nodes is unknown");
 }

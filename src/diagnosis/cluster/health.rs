@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::assessment::{Assessment, NodeState, NodeVerdict, Observation, Subject, Supervisor, Warning};
+use crate::assessment::{
+    Assessment, NodeState, NodeVerdict, Observation, PartitionCount, Subject, Supervisor, Warning,
+};
 use crate::cluster::documents::keys::outsiders;
 use crate::cluster::safety::plain;
 use crate::cluster::safety::verdict::{MemberState, SafetyPolicy, Verdict, judge};
@@ -33,6 +35,7 @@ impl ClusterStatus<'_> {
         }
         let problems = self.problems();
         seen.warnings.extend(problems.iter().filter(|it| it.code != Code::Unread).filter_map(Warning::of_problem));
+        seen.warnings.extend(self.stopped_work().as_ref().map(Warning::of_stopped));
         seen.warnings.extend(self.clocks().iter().map(|text| Warning::of_clock(text)));
         seen.warnings.extend(outsiders(&self.last_known).into_iter().map(Warning::of_key));
         // A presence has no room for all reasons, and may be impossible to write. But a node counts as healthy only
@@ -50,9 +53,9 @@ impl ClusterStatus<'_> {
     pub(crate) fn obstacles(&self, assessment: &Assessment) -> Vec<Obstacle> {
         let mut obstacles = Vec::from_iter(assessment.nodes.iter().filter_map(|it| self.obstacle_of(it, assessment)));
         obstacles.extend(self.view.unread.first().map(|error| Obstacle::new("unread", &format!("{UNREAD}: {error}"))));
-        if self.under_replicated + self.offline_partitions > 0 {
-            let text =
-                format!("partitions: {} under-replicated, {} offline", self.under_replicated, self.offline_partitions);
+        let PartitionCount { under_replicated, offline, .. } = self.partitions;
+        if under_replicated + offline > 0 {
+            let text = format!("partitions: {under_replicated} under-replicated, {offline} offline");
             obstacles.push(Obstacle::new("partitions", &text));
         }
         obstacles

@@ -27,9 +27,11 @@ impl ClusterStatus<'_> {
             "problems": self.problems(),
             "nodes": nodes,
             "partitions": {
-                "all": self.view.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>(),
-                "under_replicated": self.under_replicated,
-                "offline": self.offline_partitions,
+                "all": self.partitions.all,
+                "under_replicated": self.partitions.under_replicated,
+                "under_min_isr": self.partitions.refusing,
+                "under_min_isr_topics": self.partitions.refusing_topics,
+                "offline": self.partitions.offline,
             },
             "lock": self.lock.as_ref().ok().map(|lock| parsed(lock.render())),
             "roll": self.roll.as_ref().ok().and_then(|roll| roll.as_ref().map(|roll| parsed(roll.render()))),
@@ -88,6 +90,7 @@ impl ClusterStatus<'_> {
             "needs_restart": self.presence(node).map_or(&[][..], |online| &online.facts.needs_restart),
             "former_settings": self.presence(node).map_or(&[][..], |online| &online.facts.former_settings),
             "held": self.presence(node).map(|online| &online.facts.held),
+            "reasons": self.presence(node).map_or(&[][..], |online| &online.facts.reasons),
             "taken_out": self.presence(node).map(|online| &online.facts.taken_out),
             "trouble": self.presence(node).map(|online| &online.facts.trouble),
             "certificate": self.presence(node).map(|online| &online.facts.certificate),
@@ -96,7 +99,7 @@ impl ClusterStatus<'_> {
             "presence": self.presence(node).map(|online| json!({
                 "well": online.seen.healthy,
                 "words": online.seen.status,
-                "for_seconds": online.seen.lasting.as_secs(),
+                "for_seconds": online.lasting_at(&self.now).as_secs(),
                 "age_seconds": online.age.as_secs(),
                 "version": online.seen.version,
                 // An unknown configuration counts as the same, because this field has only two values.

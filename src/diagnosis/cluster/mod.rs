@@ -23,7 +23,7 @@ use crate::cluster::safety::verdict::{ClusterSnapshot, MemberState};
 use crate::cluster::store::last_known::LastPresences;
 use crate::cluster::store::{Procedure, Store, StoreError};
 use crate::config::{Config, Node};
-use crate::model::{ActionOff, PartitionSeen, Role, WatchdogOff};
+use crate::model::{ActionOff, PartitionSeen, Role, StoppedWork, WatchdogOff};
 use crate::report::peers;
 use crate::report::status::StatusReport;
 use crate::upgrade::stages::document::UpgradeDoc;
@@ -47,9 +47,7 @@ pub(crate) struct ClusterStatus<'a> {
     pub watchdog: Result<Option<WatchdogOff>, StoreError>,
     /// What `actions report --cluster` has switched.
     pub actions_off: Vec<ActionOff>,
-    pub under_replicated: usize,
-    /// Partitions without a leader.
-    pub offline_partitions: usize,
+    pub partitions: PartitionCount,
     /// The wall clock after the queries.
     pub now: String,
     /// What each node reports over HTTP; empty without `--json` or `--resources`.
@@ -80,7 +78,7 @@ pub(crate) async fn read_as<'a>(
     let (snapshot, reports) = tokio::join!(quick::read(config, store, supervision, limit), reports);
     store.close_quickly().await;
     let QuickSnapshot { view, knows_brokers, shared } = snapshot;
-    let count = PartitionCount::of(&view).unwrap_or_default();
+    let partitions = PartitionCount::of(&view).unwrap_or_default();
     let mut upgrade = shared.parsed(UpgradeDoc::PATH, UpgradeDoc::parse);
     if let Ok(UpgradeDoc { upgrade: Some(current), .. }) = &mut upgrade
         && !current.is_over(None)
@@ -101,8 +99,7 @@ pub(crate) async fn read_as<'a>(
         roll: shared.parsed(ROLL, RollDoc::parse_optional),
         upgrade,
         apply: shared.parsed(ApplyDoc::PATH, ApplyDoc::parse),
-        under_replicated: count.under_replicated,
-        offline_partitions: count.offline,
+        partitions,
         view,
         now: wall_clock(),
         reports,
@@ -160,6 +157,12 @@ impl ClusterStatus<'_> {
         let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
         let upgrade = self.upgrade.as_ref()?.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll));
         Ok(upgrade.map(|upgrade| upgrade.lines(roll, &self.now)))
+    }
+
+    fn stopped_work(&self) -> Option<StoppedWork> {
+        let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
+        let stopped = self.upgrade.as_ref().ok().and_then(|doc| doc.stopped(roll));
+        stopped.or_else(|| self.apply.as_ref().ok()?.stopped(roll)).or_else(|| roll?.stopped())
     }
 
     /// The change of `apply` that is in progress.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::assessment::{Level, NodeObservation, Observation, PartitionCount, Statement, Supervisor, Warning};
 use crate::cluster::safety::verdict::MemberState;
 use crate::model::{Code, QuorumRole, Role};
-use crate::report::cluster::{ClusterReport, NodeSeen, PartitionCounts};
+use crate::report::cluster::{ClusterReport, NodeSeen};
 use crate::report::status::StatusReport;
 
 /// `age` is that of `cluster`, or else why it could not be read.
@@ -18,13 +18,22 @@ pub(super) fn observation(local: &StatusReport, cluster: &ClusterReport, age: Re
     }
     // This node's report is always newer than the read.
     let age = age.unwrap_or_default().max(Duration::from_millis(1));
-    let PartitionCounts { all, under_replicated, offline } = cluster.partitions;
-    // If no broker responds, the number of partitions is 0.
-    let knows_partitions = all > 0 || warnings.iter().all(|it| it.code != Code::Unread);
+    let is_complete = warnings.iter().all(|it| it.code != Code::Unread);
+    let counts = &cluster.partitions;
+    let partitions = PartitionCount {
+        all: counts.all,
+        under_replicated: counts.under_replicated,
+        refusing: counts.under_min_isr,
+        refusing_topics: counts.under_min_isr_topics.clone(),
+        knows_minimums: is_complete,
+        offline: counts.offline,
+        age,
+    };
     let mut seen = Observation {
         nodes: cluster.nodes.iter().filter(|node| !node.left).map(|node| of_node(node, cluster, age)).collect(),
         age,
-        partitions: knows_partitions.then_some(PartitionCount { all, under_replicated, offline, age }),
+        // If no broker responds, the number of partitions is 0.
+        partitions: (counts.all > 0 || is_complete).then_some(partitions),
         warnings,
     };
     seen.add_own(&local.node.name, local.statement(), &local.surroundings());
@@ -40,9 +49,6 @@ pub(super) fn updated(local: &StatusReport, cluster: &ClusterReport, seen: &Obse
         if node.name == local.node.name {
             node.report = Some(local.clone());
         }
-    }
-    if let Some(PartitionCount { all, under_replicated, offline, .. }) = seen.partitions {
-        cluster.partitions = PartitionCounts { all, under_replicated, offline };
     }
     cluster
 }
@@ -79,6 +85,7 @@ fn of_node(node: &NodeSeen, cluster: &ClusterReport, age: Duration) -> NodeObser
         registered: node.registered,
         member: member.map(|(role, word)| (role, state(word))),
         machine_responds: None,
+        is_missed_in_quorum: false,
         is_restarting: cluster.roll.as_ref().is_some_and(|roll| roll.is_restarting(&node.name)),
     }
 }

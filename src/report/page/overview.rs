@@ -5,9 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::assessment::{self, Assessment, Level, NodeState, NodeVerdict, Subject, Warning, assess, shortages};
+use crate::assessment::{
+    self, Assessment, Level, NodeState, NodeVerdict, PartitionCount, Subject, Warning, assess, shortages,
+};
 use crate::cluster::documents::lock::Holder;
 use crate::model::{Code, Span, service_label};
+use crate::report::actions;
 use crate::report::cluster::{ClusterRead, ClusterReport, NodeSeen};
 use crate::report::figures::DiskFigures;
 use crate::report::status::StatusReport;
@@ -50,7 +53,8 @@ pub(super) struct Overview<'a> {
     assessment: Assessment,
     /// How old the state of the other nodes is; `None` if it is unknown.
     age: Option<Duration>,
-    knows_partitions: bool,
+    /// `None` if they could not be counted.
+    partitions: Option<PartitionCount>,
 }
 
 impl<'a> Overview<'a> {
@@ -68,7 +72,7 @@ impl<'a> Overview<'a> {
             cluster: observe::updated(local, &report, &seen),
             assessment: assess(&seen),
             age: age.ok(),
-            knows_partitions: seen.partitions.is_some(),
+            partitions: seen.partitions,
         }
     }
 
@@ -92,13 +96,12 @@ impl<'a> Overview<'a> {
         html.text(capital(&self.assessment.headline)).tag("</h1>\n<ul class=\"reasons\">");
         let is_missing = |it: &&Warning| match it.subject {
             Subject::State => false,
-            Subject::Partitions => it.code == Code::Offline,
+            Subject::Partitions => it.level == Level::Critical,
             Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code),
         };
         for (it, help) in Assessment::with_help(&Vec::from_iter(self.assessment.warnings.iter().filter(is_missing))) {
             let place = if it.nodes.is_empty() { String::new() } else { format!("{}: ", it.place()) };
-            let help = help.map(|help| format!(". Help: {help}")).unwrap_or_default();
-            html.reason(it.code.as_str(), format!("{place}{}{help}", with_service(it)));
+            html.reason(it.code.as_str(), place + &sentence(it, help));
         }
         let pending = self.cluster.nodes.iter().filter(|node| node.facts.pending().is_some()).count();
         // Work in progress restarts the nodes itself.
@@ -128,6 +131,9 @@ impl<'a> Overview<'a> {
             tile("Rolling restart", "", if self.cluster.lock.is_some() { "none" } else { "unknown" }.to_owned());
         }
         self.watchdog().into_iter().for_each(|line| tile("Watchdog", "busy", line));
+        if let Some(line) = actions::summary(&self.local.actions) {
+            tile("Automatic actions on this node", "busy", line);
+        }
         html.tag("</dl>\n");
     }
 
@@ -158,7 +164,8 @@ impl<'a> Overview<'a> {
             html.tag(" <small>for ").text(lasting).tag("</small>");
         }
         let of_state = self.assessment.of_node(&node.name).filter(|it| it.subject == Subject::State);
-        let mut reasons = Vec::from_iter(of_state.map(|it| (it.code.as_str(), with_service(it))));
+        let of_state = Assessment::with_help(&Vec::from_iter(of_state));
+        let mut reasons = Vec::from_iter(of_state.into_iter().map(|(it, help)| (it.code.as_str(), sentence(it, help))));
         reasons.extend(node.facts.pending().map(|text| (PENDING, text)));
         if !reasons.is_empty() {
             html.tag("<ul class=\"reasons\">");
@@ -198,7 +205,7 @@ impl<'a> Overview<'a> {
             Some(true) if node.controller == true => (Level::Good, "registered, controller"),
             Some(true) => (Level::Good, "registered"),
             Some(false) => (Level::Critical, "not registered"),
-            None if has_broker || self.age.is_none() || (node.report.is_none() && !self.knows_partitions) => {
+            None if has_broker || self.age.is_none() || (node.report.is_none() && self.partitions.is_none()) => {
                 (Level::Unknown, "unknown")
             }
             None => (Level::Good, "\u{2013}"),
@@ -208,18 +215,20 @@ impl<'a> Overview<'a> {
 
     fn out_of_sync(&self, node: &NodeSeen) -> (Level, String) {
         match node.out_of_sync {
-            _ if self.age.is_none() || !self.knows_partitions => (Level::Unknown, "unknown".to_owned()),
+            _ if self.age.is_none() || self.partitions.is_none() => (Level::Unknown, "unknown".to_owned()),
             0 => (Level::Good, "0".to_owned()),
             count => (Level::Warning, count.to_string()),
         }
     }
 
     fn partitions(&self) -> String {
-        let count = self.cluster.partitions;
-        match (count.under_replicated, count.offline) {
-            _ if !self.knows_partitions => "unknown".to_owned(),
-            (0, 0) => format!("{}, all in sync", count.all),
-            (behind, offline) => format!("{behind} of {} under-replicated, {offline} offline", count.all),
+        let Some(PartitionCount { all, under_replicated, refusing, offline, .. }) = self.partitions else {
+            return "unknown".to_owned();
+        };
+        let refusing = if refusing > 0 { format!(", {refusing} below min.insync.replicas") } else { String::new() };
+        match under_replicated + offline {
+            0 => format!("{all}, all in sync"),
+            _ => format!("{under_replicated} of {all} under-replicated{refusing}, {offline} offline"),
         }
     }
 
@@ -263,9 +272,10 @@ fn lasting(node: &NodeSeen, state: NodeState) -> Option<String> {
     }
 }
 
-fn with_service(warning: &Warning) -> String {
+fn sentence(warning: &Warning, help: Option<&str>) -> String {
     let label = warning.service.as_deref().map(|service| service_label(service, warning.code.as_str(), &warning.text));
-    label.unwrap_or_default() + &warning.text
+    let help = help.map(|help| format!(". Help: {help}")).unwrap_or_default();
+    format!("{}{}{help}", label.unwrap_or_default(), warning.text)
 }
 
 fn member(node: &NodeSeen) -> (Level, String) {

@@ -67,11 +67,14 @@ fn node(html: &mut Html, node: &Step) {
 
 /// The state, the time, and what the step waits for.
 fn status(html: &mut Html, step: &Step) {
-    html.tag("<span class=\"status\">")
-        .text(step.status())
-        .tag(" <small>")
-        .text(span(step.seconds))
-        .tag("</small></span>");
+    // The time is that of the whole step, which is not how long it has been paused or has waited.
+    let time = match step.state {
+        State::Waiting | State::Paused | State::Failed if step.seconds.is_some() => {
+            format!("(begun {} ago)", span(step.seconds))
+        }
+        _ => span(step.seconds),
+    };
+    html.tag("<span class=\"status\">").text(step.status()).tag(" <small>").text(time).tag("</small></span>");
     if !step.detail.is_empty() {
         html.tag("<p>").text(&step.detail).tag("</p>");
     }

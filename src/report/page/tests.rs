@@ -198,6 +198,31 @@ fn a_node_says_why_it_is_not_ready() {
 }
 
 #[test]
+fn a_row_has_the_cause_and_the_next_step_that_its_node_has_published() {
+    let mut seen = cluster();
+    let node = &mut seen["nodes"][2];
+    (node["http"], node["report"]) = (Value::Null, Value::Null);
+    node["presence"] = json!({"well": false, "words": "zookeeper ready, kafka started", "version": "0.8.0"});
+    node["reasons"] = json!([{"service": "kafka", "code": "backoff", "text": "exited", "remedy": "add memory"}]);
+    check(Some(Ok(seen)), &["backoff: kafka: exited. Help: add memory | leader"]);
+}
+
+#[test]
+fn refused_writes_are_in_the_banner() {
+    let mut seen = cluster();
+    seen["partitions"] =
+        json!({"all": 12, "under_replicated": 9, "under_min_isr": 4, "under_min_isr_topics": "orders"});
+    check(
+        Some(Ok(seen)),
+        &[
+            "✕ 4 partitions refuse writes\nwrites-refused: 4 of 12 partitions are below min.insync.replicas",
+            "topics: orders. Help: start or repair",
+            "Partitions | 9 of 12 under-replicated, 4 below min.insync.replicas, 0 offline",
+        ],
+    );
+}
+
+#[test]
 fn a_rolling_restart_shows_each_step() {
     let mut seen = cluster();
     seen["roll"] = json!({

@@ -19,6 +19,7 @@ use crate::report::figures::{BrokerFigures, CertificateFigures, PeerFigures};
 use crate::report::status::StatusReport;
 use crate::runtime::facts::own_directories;
 use crate::runtime::old_port::OldPortWatch;
+use crate::runtime::regular_backup;
 use crate::supervisor::NodeView;
 use crate::write_back::kernel;
 
@@ -122,6 +123,8 @@ impl EventLoop {
         facts.old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
         let warning = self.node.certificates().iter().find_map(|it| it.warning.as_ref());
         facts.certificate = warning.map(|it| (it.code.clone(), format!("{}; help: {}", it.text, it.remedy)));
+        // Some reasons are known only here.
+        facts.reasons = self.view(self.reporter.clock.now()).published_reasons();
         facts.trouble = self.reporter.trouble();
         facts.loss = self.reporter.loss();
     }
@@ -131,6 +134,7 @@ impl EventLoop {
         self.probes.directories.add_to(&mut view);
         self.node.add_damaged_documents(&mut view);
         self.voters.add_to(&mut view);
+        regular_backup::add_to(&mut view);
         view
     }
 

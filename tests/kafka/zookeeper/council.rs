@@ -72,6 +72,7 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            stopped: None,
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,

@@ -3,14 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use kafka_node_core::assessment::{Assessment, Level, Observation, Statement, Subject, Surroundings, assess};
+use kafka_node_core::assessment::{Assessment, Level, Observation, Statement, Subject, Surroundings, Warning, assess};
+use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::model::{Code, QuorumAnswer};
 use kafka_node_core::space::quota_requests::Brake;
 
+use crate::broker_id;
 use crate::clock::{SEC, Time};
 use crate::invariants::{Broken, hold};
 
 use super::world::World;
+
+/// The view that asks no other node.
+const OWN_VIEW: &str = "status";
 
 /// When each thing was last so.
 #[derive(Default)]
@@ -22,6 +27,16 @@ pub struct Truth {
     /// A node was not healthy, or a supervisor was hindered.
     troubled: Time,
     braked: Time,
+    /// A partition was below `min.insync.replicas`.
+    refused: Time,
+    /// No partition was.
+    writable: Time,
+    /// By node: its broker led no such partition, or did not serve.
+    leads_none_refusing: BTreeMap<usize, Time>,
+    /// The rolling restart was stopped.
+    stopped: Time,
+    /// By node: it was not, or that node's supervisor could not read it.
+    unaware_of_stop: BTreeMap<usize, Time>,
     /// The sum of the supervisors' numbers. A new supervisor knows nothing at first.
     instances: u32,
     /// By node: its broker did not serve.
@@ -36,13 +51,18 @@ impl World {
     /// Once a second. The nodes take turns, because an assessment costs more than a tick.
     pub fn inspect_words(&mut self) -> Result<(), Broken> {
         self.note_truth();
+        self.note_refusals();
+        self.note_stopped_work();
         let node = (self.now / SEC) as usize % self.hosts.len();
-        let is_calm = self.now - self.truth.troubled > 90 * SEC && !(self.now / SEC).is_multiple_of(31);
+        let is_calm =
+            self.now - self.truth.troubled.max(self.truth.stopped) > 90 * SEC && !(self.now / SEC).is_multiple_of(31);
         if is_calm {
             return Ok(());
         }
         for (view, said) in self.views(node) {
-            self.judge_words(node, &format!("{view} on node{}", node + 1), &said)?;
+            let label = format!("{view} on node{}", node + 1);
+            self.judge_words(node, &label, &said)?;
+            self.judge_effects(node, &label, view == OWN_VIEW, &said)?;
         }
         Ok(())
     }
@@ -54,11 +74,14 @@ impl World {
         let snapshot = self.snapshot(node);
         let presences = self.reaches_store(node).then(|| Vec::from_iter(self.all().filter_map(|it| self.online(it))));
         let mut seen = Observation::of_cluster(config, &snapshot, true, presences.as_deref());
-        let of_cluster = assess(&seen);
+        let stopped = presences.as_ref().and(self.documents.roll.as_ref()).and_then(RollDoc::stopped);
+        let mut of_cluster = seen.clone();
+        of_cluster.warnings.extend(stopped.as_ref().map(Warning::of_stopped));
+        let of_cluster = assess(&of_cluster);
         let own = Statement::of_view(&view, self.shortages(node));
         seen.add_own(config.this_node().name.as_str(), own, &Surroundings::of(config, &view));
         let status = process.node.assessment(process.moment(self.now), config, &view);
-        vec![("status", status), ("status --cluster", of_cluster), ("why", assess(&seen))]
+        vec![(OWN_VIEW, status), ("status --cluster", of_cluster), ("why", assess(&seen))]
     }
 
     /// After each change of the metadata, because the cluster may be sound for less than a second.
@@ -116,6 +139,42 @@ impl World {
         times.into_iter().filter(|(_, is_so)| *is_so).for_each(|(time, _)| *time = now);
     }
 
+    fn note_refusals(&mut self) {
+        let partitions = self.image().map_or(&[][..], |image| &image.partitions).iter();
+        let refusing = partitions.filter(|it| it.state.in_sync.len() < it.min_in_sync.min(it.state.replicas.len()));
+        let leaders = Vec::from_iter(refusing.filter_map(|it| it.state.leader));
+        let leads = |node: usize| leaders.contains(&broker_id(node)) && self.serves(node) && !self.is_frozen(node);
+        let others = Vec::from_iter(self.all().filter(|node| !leads(*node) || !self.is_watching(*node)));
+        self.truth.leads_none_refusing.extend(others.into_iter().map(|node| (node, self.now)));
+        *(if leaders.is_empty() { &mut self.truth.writable } else { &mut self.truth.refused }) = self.now;
+    }
+
+    fn note_stopped_work(&mut self) {
+        let is_stopped = self.documents.roll.as_ref().and_then(RollDoc::stopped).is_some();
+        let is_aware = |node: usize| is_stopped && self.is_watching(node) && self.reaches_store(node);
+        let unaware = Vec::from_iter(self.all().filter(|node| !is_aware(*node)));
+        self.truth.unaware_of_stop.extend(unaware.into_iter().map(|node| (node, self.now)));
+        if is_stopped {
+            self.truth.stopped = self.now;
+        }
+    }
+
+    /// Its supervisor runs, and sees the quorum as it is.
+    fn is_watching(&self, node: usize) -> bool {
+        self.hosts[node].process.is_some() && self.sight(node).is_none()
+    }
+
+    /// A supervisor counts refused writes only of the partitions that its broker leads.
+    fn judge_effects(&self, viewer: usize, view: &str, is_own: bool, said: &Assessment) -> Result<(), Broken> {
+        let truth = &self.truth;
+        let since = |times: &BTreeMap<usize, Time>| self.now - times.get(&viewer).copied().unwrap_or(0);
+        let refused_for = if is_own { since(&truth.leads_none_refusing) } else { self.now - truth.writable };
+        hold!(every_view_says_that_writes_fail(view, said, refused_for));
+        hold!(no_view_says_that_writes_fail_once_they_work(view, said, self.now - truth.refused));
+        hold!(every_view_says_that_work_has_stopped(view, said, since(&truth.unaware_of_stop)));
+        Ok(())
+    }
+
     fn judge_words(&self, viewer: usize, view: &str, said: &Assessment) -> Result<(), Broken> {
         let (truth, now) = (&self.truth, self.now);
         hold!(no_view_says_healthy_once_a_fault_has_lasted(view, said, now - truth.sound.max(self.quorum.elected)));
@@ -130,6 +189,7 @@ impl World {
             let cause = match &warning.code {
                 _ if warning.subject != Subject::Other || warning.level == Level::Unknown => 0,
                 Code::BrakeOn => truth.braked,
+                Code::WorkStopped => truth.stopped,
                 // It lasts for the budget's period, and says so.
                 Code::Other(code) if code == "budget-exhausted" => continue,
                 Code::ClusterOverloaded => slow_disk,

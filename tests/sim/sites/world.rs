@@ -348,6 +348,7 @@ impl World {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            stopped: None,
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::model::{NodeFacts, NodeName, Presence, Shortage, Span, Version, WatchdogOff, Witness};
+use crate::model::{NodeFacts, NodeName, Presence, Shortage, Span, Version, WatchdogOff, Witness, since_1970};
 
 use super::json;
 
@@ -46,6 +46,16 @@ impl OnlineNode {
     /// The end of a sentence about this presence: its age if the next one is overdue, or else nothing.
     pub fn as_of(&self) -> String {
         if self.age > OVERDUE { format!(" (as of {} ago)", Span(self.age)) } else { String::new() }
+    }
+
+    /// For how long the node has been healthy, or has not. `now` is RFC 3339. Only for people, because it compares two
+    /// clocks.
+    pub fn lasting_at(&self, now: &str) -> Duration {
+        let now = since_1970(now).and_then(|now| i64::try_from(now.as_millis()).ok());
+        match (self.facts.healthy_since, now) {
+            (Some(since), Some(now)) if self.seen.healthy => age(now, since).max(self.seen.lasting),
+            _ => self.seen.lasting,
+        }
     }
 
     /// Its shortages, each with [`OnlineNode::as_of`].
@@ -141,6 +151,7 @@ impl PresenceSeen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::PublishedReason;
 
     const DAYS_30: i64 = 30 * 86_400_000;
 
@@ -189,6 +200,28 @@ mod tests {
         // n3 has the store. n1 has not written since the jump.
         let nodes = [("n1", 0, 0), ("n2", 9, DAYS_30 + 9), ("n3", DAYS_30, DAYS_30)].map(node);
         assert_eq!(differing_clocks(nodes.iter()), [""; 0]);
+    }
+
+    #[test]
+    fn a_node_stays_healthy_for_as_long_when_its_presence_is_written_again() {
+        let lasting = |well: bool| {
+            let text = format!(
+                r#"{{"v":1,"machine":"","boot":"","well":{well},"words":"","version":"","config":"","facts":{{"healthy_since":9000}}}}"#
+            );
+            let node = parse(NodeName::new("n2"), text.as_bytes(), Duration::from_secs(4)).expect("valid");
+            node.lasting_at("1970-01-01T00:01:40Z").as_secs()
+        };
+        assert_eq!([lasting(true), lasting(false)], [91, 4]);
+    }
+
+    #[test]
+    fn a_reason_whose_figures_change_is_stored_again_after_ten_seconds() {
+        let at = |time: i64, code: &str| {
+            let reason = PublishedReason { code: code.into(), text: format!("for {time} ms"), ..Default::default() };
+            NodeFacts { sent_at: Some(time), reasons: vec![reason], ..NodeFacts::default() }
+        };
+        let alike = [at(9000, "slow"), at(10_000, "slow"), at(1, "hung")].map(|new| new.is_like(&at(0, "slow")));
+        assert_eq!(alike, [true, false, false]);
     }
 
     #[test]

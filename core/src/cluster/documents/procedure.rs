@@ -1,6 +1,6 @@
 //! What a store of documents knows of long work.
 
-use crate::model::{Awaited, NodeFacts, NodeName};
+use crate::model::{Awaited, NodeFacts, NodeName, StoppedWork};
 
 use super::json::ParseError;
 use super::roll::RollDoc;
@@ -25,6 +25,8 @@ pub trait Procedure: Clone + Default + PartialEq + Send + 'static {
     fn awaited(&self, _roll: Option<&RollDoc>) -> Option<Awaited> {
         None
     }
+    /// Why it has stopped, also if the rolling restart of its stage has.
+    fn stopped(&self, roll: Option<&RollDoc>) -> Option<StoppedWork>;
     /// The document with what it must know of the `facts` of `node`; `None` if it has that already.
     fn with_facts(&self, _node: &NodeName, _facts: &NodeFacts, _roll: Option<&RollDoc>) -> Option<Self> {
         None

@@ -12,7 +12,8 @@ use thiserror::Error;
 
 use crate::model::ObjectionCode;
 use crate::model::{
-    Awaited, Caution, NodeName, Release, Role, RollTask, RollVerb, Span, StepNote, StepResult, WorkCommand, since_1970,
+    Awaited, Caution, NodeName, Release, Role, RollTask, RollVerb, Span, StepNote, StepResult, StoppedWork,
+    WorkCommand, since_1970,
 };
 
 use super::json::{self, ParseError, check_length, check_name};
@@ -87,6 +88,12 @@ pub enum RollState {
 impl RollState {
     pub fn stopped(node: &NodeName, code: ObjectionCode, reason: &str) -> RollState {
         RollState::Stopped { node: node.to_string(), reason: reason.to_owned(), code: Some(code.as_str().to_owned()) }
+    }
+
+    /// `work` is the command that has started the work in this state.
+    pub fn as_stopped(&self, work: WorkCommand) -> Option<StoppedWork> {
+        let RollState::Stopped { node, reason, .. } = self else { return None };
+        Some(StoppedWork { work, node: node.clone(), reason: reason.replace(char::is_control, " ") })
     }
 
     /// Whether the work has stopped because its plan no longer fits.
@@ -469,6 +476,11 @@ impl RollDoc {
     pub fn awaited(&self) -> Option<Awaited> {
         let has_reached = matches!(self.state, RollState::Paused { .. }) && self.is_first_done();
         if has_reached { self.pause_after_first.map(Awaited::AfterFirstNode) } else { None }
+    }
+
+    /// Ask an upgrade and a change first, because the roll may be one of their stages.
+    pub fn stopped(&self) -> Option<StoppedWork> {
+        self.state.as_stopped(WorkCommand::Roll)
     }
 
     /// The node that the operator looks at during the planned pause.

@@ -18,8 +18,8 @@ use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::model::ObjectionCode;
 use crate::model::documents::UPGRADE;
 use crate::model::{
-    Awaited, Migration, MigrationPhase, NodeFacts, NodeName, Release, RollVerb, Span, UpgradeSeen, Version, WorkKind,
-    WorkTask,
+    Awaited, Migration, MigrationPhase, NodeFacts, NodeName, Release, RollVerb, Span, StoppedWork, UpgradeSeen,
+    Version, WorkCommand, WorkKind, WorkTask,
 };
 use crate::plan::inter_broker::InterBroker;
 use crate::workflow::{LongWork, Question};
@@ -178,6 +178,10 @@ impl Procedure for UpgradeDoc {
 
     fn awaited(&self, roll: Option<&RollDoc>) -> Option<Awaited> {
         self.upgrade.as_ref()?.awaited_finish(roll)
+    }
+
+    fn stopped(&self, roll: Option<&RollDoc>) -> Option<StoppedWork> {
+        self.flow()?.current_state(roll).as_stopped(WorkCommand::Upgrade)
     }
 
     fn with_facts(&self, node: &NodeName, facts: &NodeFacts, roll: Option<&RollDoc>) -> Option<UpgradeDoc> {

@@ -100,6 +100,7 @@ impl Driver {
             change: None,
             damaged: Vec::new(),
             awaited: Vec::new(),
+            stopped: None,
             unproven: Vec::new(),
             is_applied: false,
             is_braked: false,

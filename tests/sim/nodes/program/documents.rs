@@ -215,6 +215,7 @@ impl World {
             upgrade: None,
             change: None,
             awaited: Vec::new(),
+            stopped: self.documents.roll.as_ref().and_then(RollDoc::stopped),
             unproven: Vec::new(),
             is_applied: false,
             is_braked: brakes.any(|it| it.quota.or(it.demand).is_some()),

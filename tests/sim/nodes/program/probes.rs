@@ -215,7 +215,9 @@ impl World {
             replicas: count(&is_own),
             behind: self.behind(node) as u32,
             leads: count(&|it| it.state.leader == Some(own)),
-            under_min_isr: Some(count(&|it| is_own(it) && it.state.in_sync.len() < it.min_in_sync)),
+            under_min_isr: Some(count(&|it| {
+                it.state.leader == Some(own) && it.state.in_sync.len() < it.min_in_sync.min(it.state.replicas.len())
+            })),
             preferred: count(&|it| it.state.replicas[0] == own),
         }
     }

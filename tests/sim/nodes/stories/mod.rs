@@ -11,5 +11,6 @@ mod power_cuts;
 mod quota_changes;
 mod rolls;
 mod slow_disks;
+mod views;
 mod voter_only;
 mod voters;
