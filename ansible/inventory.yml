@@ -9,7 +9,7 @@ kafka:
     kafkanode3:
       kafka_node_id: 3
   vars:
-    kafka_node_package: kafka-node_0.7.0-1_amd64.deb
+    kafka_node_package: kafka-node_0.8.0-1_amd64.deb
     kafka_node_kafka: 4.4.0
     # The CA and the bundles, on the control machine. For an open cluster, set kafka_node_plaintext: true in its place.
     kafka_node_certs: ~/kafka-certs
