@@ -1,6 +1,7 @@
 //! The rules for a combined node, whose broker and controller share one JVM: its properties, and where its metadata
 //! is. `rules` and `properties` call it.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::model::Role;
@@ -46,9 +47,10 @@ pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), Con
         let common = ["kafka", "controller"].map(|table| [table, "properties", key]);
         Err(files.refuse(&[&["node", &index, "properties", key], &common[0], &common[1]], what))
     };
+    let of_brokers: BTreeMap<&str, &str> =
+        config.kafka.properties.iter().map(|it| (it.key.as_str(), it.value.trim())).collect();
     for Property { key, value: of_controller, .. } in &config.controller.properties {
-        let of_broker = value(&config.kafka.properties, key);
-        if of_broker.is_some_and(|of_broker| of_broker != of_controller.trim()) {
+        if of_brokers.get(key.as_str()).is_some_and(|of_broker| *of_broker != of_controller.trim()) {
             let what = format!(
                 "[kafka.properties] and [controller.properties] have different values for \"{key}\", but both roles run in one JVM: keep one of the lines"
             );

@@ -95,13 +95,28 @@ fn has_jaas_file(config: &Config, role: Role) -> bool {
     config.jvm(role).1.iter().any(|option| option.text.starts_with("-Djava.security.auth.login.config="))
 }
 
-/// Whether a controller gets the broker's property `key` for its listeners. A controller with its own key store
-/// inherits no TLS setting, and a controller with its own login inherits no SASL setting: a type or password of the
-/// broker's store would not fit the controller's.
-pub(super) fn is_inherited(config: &Config, key: &str) -> bool {
-    let controller_sets = |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
-    let takes_tls = !controller_sets("ssl.keystore.location") && !controller_sets("ssl.keystore.key");
-    let takes_sasl = !controller_sets("sasl.jaas.config") && !has_jaas_file(config, Role::Controller);
+/// Which of the broker's settings a controller takes. A controller with its own key store inherits no TLS setting, and
+/// a controller with its own login inherits no SASL setting: a type or password of the broker's store would not fit the
+/// controller's.
+#[derive(Clone, Copy)]
+pub(super) struct Inheritance {
+    takes_tls: bool,
+    takes_sasl: bool,
+}
+
+impl Inheritance {
+    pub fn of(config: &Config) -> Inheritance {
+        let controller_sets =
+            |part: &str| config.controller.properties.iter().any(|property| property.key.contains(part));
+        let takes_tls = !controller_sets("ssl.keystore.location") && !controller_sets("ssl.keystore.key");
+        let takes_sasl = !controller_sets("sasl.jaas.config") && !has_jaas_file(config, Role::Controller);
+        Inheritance { takes_tls, takes_sasl }
+    }
+}
+
+/// Whether a controller gets the broker's property `key` for its listeners.
+pub(super) fn is_inherited(config: &Config, inheritance: Inheritance, key: &str) -> bool {
+    let Inheritance { takes_tls, takes_sasl } = inheritance;
     config.controller.listeners().any(|(listener, _)| {
         let (tls, sasl) = (takes_tls && listener.has_tls(), takes_sasl && listener.has_sasl());
         match key.strip_prefix(&listener.key("")) {

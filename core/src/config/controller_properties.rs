@@ -55,10 +55,15 @@ const PLUGINS: [&str; 5] = [
 const DEFINED: &str = include_str!("kafka_keys.txt");
 const DEFINED_PREFIXES: [&str; 5] = ["config.providers", "listener.name.", "rlmm.config.", "rsm.config.", "zookeeper."];
 
-/// Whether controllers get the property `key`. `of_brokers` are the keys of all properties of the brokers.
-pub fn is_shared<'a>(key: &str, mut of_brokers: impl Iterator<Item = &'a str>) -> bool {
+/// Whether the brokers have a plugin that controllers load too. `of_brokers` are the keys of all their properties.
+pub fn names_plugin<'a>(mut of_brokers: impl Iterator<Item = &'a str>) -> bool {
+    of_brokers.any(|key| PLUGINS.contains(&key))
+}
+
+/// Whether controllers get the property `key`. `has_plugin` is the result of [`names_plugin`].
+pub fn is_shared(key: &str, has_plugin: bool) -> bool {
     let is_defined = || DEFINED.lines().any(|it| it == key) || DEFINED_PREFIXES.iter().any(|it| key.starts_with(it));
-    let of_plugin = of_brokers.any(|key| PLUGINS.contains(&key)) && !is_defined();
+    let of_plugin = has_plugin && !is_defined();
     let decided = DECIDED.contains(&key) || DECIDED_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     (decided || of_plugin) && !["log.dir", "log.dirs"].contains(&key)
 }
@@ -87,10 +92,10 @@ const DEFAULTS: [(&str, &str); 17] = [
 /// Whether a controller that gets this property of the brokers decides differently than without it. The brokers apply
 /// `log.*` and `group.*` themselves, and a controller only validates with them. They apply `min.insync.replicas` too, until
 /// a controller stores its own value for all of them, so a lower one there would only do harm.
-pub fn changes_controllers<'a>(key: &str, value: &str, of_brokers: impl Iterator<Item = &'a str>) -> bool {
+pub fn changes_controllers(key: &str, value: &str, has_plugin: bool) -> bool {
     let is_default = DEFAULTS.iter().any(|(name, default)| *name == key && default.eq_ignore_ascii_case(value));
     let brokers_apply = key.starts_with("log.") || key.starts_with("group.") || key == "min.insync.replicas";
-    is_shared(key, of_brokers) && !is_default && !brokers_apply
+    is_shared(key, has_plugin) && !is_default && !brokers_apply
 }
 
 /// The value with which a controller decides as it did without the property; `None` if there is none. A controller that

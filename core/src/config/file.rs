@@ -3,8 +3,10 @@
 //!
 //! Error messages never show a line that may contain a secret.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+use std::rc::Rc;
 
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
@@ -122,6 +124,8 @@ pub(super) fn text<'a>(name: &str, bytes: &'a [u8]) -> Result<&'a str, ConfigErr
 pub(super) struct File<'a> {
     pub name: &'a str,
     text: &'a str,
+    /// The position of each line feed in `text`.
+    line_ends: Rc<[usize]>,
     root: Spanned<DeValue<'a>>,
 }
 
@@ -135,7 +139,9 @@ impl<'a> File<'a> {
             };
             ConfigError::at(name, &hidden_by_words(text), span, &format!("invalid TOML: {}{hint}", error.message()))
         })?;
-        let mut file = File { name, text, root: Spanned::new(table.span(), DeValue::Table(table.into_inner())) };
+        let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+        let root = Spanned::new(table.span(), DeValue::Table(table.into_inner()));
+        let mut file = File { name, text, line_ends, root };
         if let DeValue::Table(tables) = file.root.get_mut() {
             prepare(text, tables).map_err(|(span, what)| file.refuse(span, &what))?;
         }
@@ -160,7 +166,7 @@ impl<'a> File<'a> {
                 }
             }
             let root = (!tables.is_empty()).then(|| Spanned::new(node.span(), DeValue::Table(tables)))?;
-            Some(File { name: self.name, text: self.text, root })
+            Some(File { name: self.name, text: self.text, line_ends: Rc::clone(&self.line_ends), root })
         };
         nodes.map(|nodes| nodes.iter().map(of_node).collect()).unwrap_or_default()
     }
@@ -183,6 +189,11 @@ impl<'a> File<'a> {
         let marked = String::from_utf8_lossy(shown.get(span.clone()).unwrap_or_default());
         let hint = invisible::in_text(marked.lines().next().unwrap_or_default()).unwrap_or_default();
         ConfigError::at(self.name, &String::from_utf8_lossy(&shown), span, &(what + &hint))
+    }
+
+    /// `file:line` of the position `at`.
+    fn line(&self, at: usize) -> String {
+        format!("{}:{}", self.name, self.line_ends.partition_point(|end| *end < at) + 1)
     }
 
     /// The position of the value at `path`. A number in the path is the index in a list.
@@ -496,10 +507,21 @@ impl Files<'_> {
 
     /// `file:line` of the value at `path`; empty for a default.
     pub fn line(&self, path: &[&str]) -> String {
-        let place = |(file, span): (&File<'_>, Range<usize>)| {
-            format!("{}:{}", file.name, file.text[..span.start].matches('\n').count() + 1)
-        };
-        self.find(path).map_or_else(String::new, place)
+        self.find(path).map_or_else(String::new, |(file, span)| file.line(span.start))
+    }
+
+    /// The same for each key of `[table.properties]`, in one pass over the files.
+    pub fn property_lines(&self, table: &str) -> BTreeMap<String, String> {
+        let mut lines = BTreeMap::new();
+        for file in &self.0 {
+            let Some(DeValue::Table(properties)) = file.value(&[table, "properties"]).map(Spanned::get_ref) else {
+                continue;
+            };
+            for (key, value) in properties {
+                lines.insert(key.get_ref().to_string(), file.line(value.span().start));
+            }
+        }
+        lines
     }
 
     /// A warning about the first of `paths` that a file contains.

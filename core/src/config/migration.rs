@@ -3,6 +3,8 @@
 //! KRaft cluster also applies to the controllers of a migration. `machine::node_config` combines the two for the
 //! present phase; `setup` rewrites the file afterwards.
 
+use std::collections::BTreeSet;
+
 use crate::model::{MigrationPhase, Role};
 
 use super::cluster_id::{header, with_cluster_id};
@@ -118,7 +120,8 @@ impl Config {
     fn connect_controller_like_broker(&mut self, with: &Config) {
         let own = &mut self.nodes[self.this].member_properties;
         let mut copied = with.own_or_first_broker().map(for_connections).unwrap_or_default();
-        copied.retain(|property| own.iter().all(|it| it.key != property.key));
+        let own_keys: BTreeSet<String> = own.iter().map(|it| it.key.clone()).collect();
+        copied.retain(|property| !own_keys.contains(&property.key));
         own.extend(copied);
         let own = &mut self.controller.jvm_options;
         let is_needed = |option: &&JvmOption| {

@@ -48,7 +48,7 @@ mod zookeeper_ports;
 pub use cluster_id::{lacks_id, with_cluster_id};
 pub use combined::{METADATA_DIR, has_both_roles};
 pub use controller_listeners::{CONTROLLER_MECHANISM, ControllerListener};
-pub use controller_properties::{changes_controllers, former_value, is_shared};
+pub use controller_properties::{changes_controllers, former_value, is_shared, names_plugin};
 pub use defaults::{DEFAULT_FILE, Key, keys, reference};
 pub use endpoints::DEFAULT_PROTOCOLS;
 pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use crate::model::Role;
 
 use super::WarningKind;
-use super::controller_listeners::is_inherited;
-use super::controller_properties::{authorize_brokers, is_shared};
+use super::controller_listeners::{Inheritance, is_inherited};
+use super::controller_properties::{authorize_brokers, is_shared, names_plugin};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
 use super::kind::ClusterKind;
@@ -22,18 +22,29 @@ use super::valid::{Config, Node, NodeTable, Property, QuorumKind};
 use super::zookeeper_ports::is_loopback;
 use super::{combined, loopback};
 
+/// `file:line` of the properties that are common to all nodes, by table and key.
+type CommonLines = BTreeMap<&'static str, BTreeMap<String, String>>;
+
 /// Sets the properties and listeners of each node; `written` are the `[[node]]`s as the files have them.
 pub(super) fn each_node(files: &Files<'_>, config: &mut Config, written: &[NodeTable]) -> Result<(), ConfigError> {
+    let lines = CommonLines::from(Role::ALL.map(|role| (role.as_str(), files.property_lines(role.as_str()))));
     for (index, table) in written.iter().enumerate() {
         let mut node = config.nodes[index].clone();
         let by_keys = KeyListener::of(config, &node, table);
         if node.roles.member() && !node.is_combined() {
-            node.member_properties =
-                service_properties(files, config, (index, &node), config.quorum(), &table.properties, &by_keys)?;
+            node.member_properties = service_properties(
+                files,
+                &lines,
+                config,
+                (index, &node),
+                config.quorum(),
+                &table.properties,
+                &by_keys,
+            )?;
         }
         if node.roles.kafka {
             node.properties =
-                service_properties(files, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
+                service_properties(files, &lines, config, (index, &node), Role::Kafka, &table.properties, &by_keys)?;
             security::listeners(&config.security, &mut node.properties, &by_keys.bind, &by_keys.advertised);
             node.listeners = broker_listeners(files, config, (index, &node), &by_keys)?;
             loopback::add_properties(&mut node);
@@ -88,6 +99,7 @@ impl KeyListener {
 /// Properties that kafka-node decides are left out.
 fn service_properties(
     files: &Files<'_>,
+    lines: &CommonLines,
     config: &mut Config,
     (index, node): (usize, &Node),
     role: Role,
@@ -102,10 +114,11 @@ fn service_properties(
     let is_this = index == config.this;
     let index = index.to_string();
     let of_brokers = &config.kafka.properties;
-    let inherits = |key: &str| role == Role::Controller && is_inherited(config, key);
+    let inheritance = Inheritance::of(config);
+    let has_plugin = names_plugin(of_brokers.iter().map(|it| it.key.as_str()));
+    let inherits = |key: &str| role == Role::Controller && is_inherited(config, inheritance, key);
     let is_passed = |property: &&Property| {
-        inherits(&property.key)
-            || role == Role::Controller && is_shared(&property.key, of_brokers.iter().map(|it| it.key.as_str()))
+        inherits(&property.key) || role == Role::Controller && is_shared(&property.key, has_plugin)
     };
     let needs_providers = of_brokers.iter().filter(is_passed).any(|property| property.value.contains("${"));
     let shared =
@@ -131,7 +144,13 @@ fn service_properties(
             Role::Kafka => on_kafka(config, node, by_keys, key),
         };
         match reserved {
-            None => passed.push(Property { key: key.to_owned(), value, place: files.line(&path) + &property.place }),
+            None => {
+                let line = match lines.get(path[0]) {
+                    Some(of_table) => of_table.get(key).cloned().unwrap_or_default(),
+                    None => files.line(&path),
+                };
+                passed.push(Property { key: key.to_owned(), value, place: line + &property.place });
+            }
             Some(reserved) if reserved.same_values.iter().any(|ours| is_same_list(ours, value.trim())) => {
                 let text = format!(
                     "kafka-node sets the property \"{key}\" to the same value as this line: remove the property, because it becomes an error if the two values ever differ"

@@ -1,6 +1,7 @@
 //! Lists what a restart would change: compares the plan from the current configuration with what a JVM was started
 //! with. `kafka-node plan --diff` and `takeover` call it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
@@ -72,7 +73,8 @@ pub fn differences(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         let name = file.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let broker = spec.role() == Role::Kafka && spec.properties_path() == file.path.to_str();
         let prefix = if spec.properties_path() == file.path.to_str() { String::new() } else { format!("{name}: ") };
-        let hidden = [present.as_deref().unwrap_or_default(), file.text.as_bytes()].map(keys_from_files).concat();
+        let texts = [present.as_deref().unwrap_or_default(), file.text.as_bytes()];
+        let hidden: BTreeSet<String> = texts.into_iter().flat_map(keys_from_files).collect();
         // It is no change of the configuration who moves the leaders in this run.
         let is_left_to_kafka = present.as_deref().is_some_and(shutdown::is_left_to_kafka);
         let planned = if is_left_to_kafka { shutdown::left_to_kafka(&file.text) } else { file.text.clone() };

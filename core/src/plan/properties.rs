@@ -4,6 +4,7 @@
 //! `\uXXXX`, backslash escapes, `=`, `:` or a blank as separator, and a backslash at the end of a line that continues
 //! on the next.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// One property, and why it has this value.
@@ -20,6 +21,8 @@ pub(super) struct Property {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Properties {
     entries: Vec<Property>,
+    /// The index in `entries` of each key.
+    positions: BTreeMap<String, usize>,
 }
 
 impl Properties {
@@ -36,7 +39,7 @@ impl Properties {
 
     /// Adds a property that the operator wrote at `place`. It replaces the default, if there is one.
     pub fn pass_through(&mut self, key: &str, value: &str, place: &str) {
-        let why = match self.entries.iter().find(|entry| entry.key == key) {
+        let why = match self.entry(key) {
             Some(entry) if entry.owned => return,
             Some(entry) if entry.value == value => place.to_string(),
             Some(entry) => format!("{place}; kafka-node's default is {}", entry.value),
@@ -47,7 +50,7 @@ impl Properties {
 
     /// Adds `items` to the end of the list `key`, also if the operator has set it.
     pub fn append(&mut self, key: &str, items: &str, why: &str) {
-        for entry in self.entries.iter_mut().filter(|entry| entry.key == key) {
+        if let Some(entry) = self.entry(key) {
             entry.value = format!("{},{items}", entry.value.trim_end_matches([',', ' ']));
             entry.why = format!("{}; {why}", entry.why);
         }
@@ -67,10 +70,17 @@ impl Properties {
         text
     }
 
+    fn entry(&mut self, key: &str) -> Option<&mut Property> {
+        self.entries.get_mut(*self.positions.get(key)?)
+    }
+
     fn put(&mut self, new: Property) {
-        match self.entries.iter_mut().find(|entry| entry.key == new.key) {
+        match self.entry(&new.key) {
             Some(entry) => *entry = new,
-            None => self.entries.push(new),
+            None => {
+                self.positions.insert(new.key.clone(), self.entries.len());
+                self.entries.push(new);
+            }
         }
     }
 }
@@ -97,12 +107,10 @@ fn escape_key(key: &str) -> String {
 
 /// Escapes a value for the file. Only leading blanks need a backslash, because Java skips them.
 pub fn escape_value(value: &str) -> String {
-    let mut text = String::with_capacity(value.len());
-    for c in value.chars() {
-        match c {
-            ' ' if text.trim_start_matches("\\ ").is_empty() => text.push_str("\\ "),
-            c => escape(&mut text, c),
-        }
+    let rest = value.trim_start_matches(' ');
+    let mut text = "\\ ".repeat(value.len() - rest.len());
+    for c in rest.chars() {
+        escape(&mut text, c);
     }
     text
 }

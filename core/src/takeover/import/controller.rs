@@ -1,7 +1,7 @@
 //! Imports the listener of the controllers, and the controller's settings for TLS and SASL, into the draft (the new
 //! configuration), and keeps the broker's settings from changing a controller. `nodes`, `lines` and `import` call it.
 
-use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers, former_value};
+use crate::config::{CONTROLLER_MECHANISM, ControllerListener, changes_controllers, former_value, names_plugin};
 use crate::model::Role;
 
 use super::broker::{host_and_port, is_wildcard, replaced};
@@ -104,10 +104,11 @@ impl Import<'_> {
         let found = self.found;
         let Some(Service { properties: file, .. }) = found.controller() else { return };
         let written = self.draft.for_all_brokers();
+        let has_plugin = names_plugin(written.keys().map(String::as_str));
         for (key, value) in written.iter().filter_map(|(key, value)| Some((key, value.as_str()?))) {
             // A default of kafka-node is reported with the other new properties.
             let is_new = !file.contains_key(key) && !found.property(Role::Kafka, key).is_empty();
-            if !is_new || !changes_controllers(key, value, written.keys().map(String::as_str)) {
+            if !is_new || !changes_controllers(key, value, has_plugin) {
                 continue;
             }
             let label = labelled(Role::Controller, key);

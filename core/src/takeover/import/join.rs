@@ -320,18 +320,20 @@ fn controllers(sources: &[NodeFile], joined: &mut Draft) -> Vec<Note> {
         let moved = source
             .common_properties()
             .filter(|line| for_all.get(*line) != source.get("kafka", "properties", line) && lacks(source, line));
-        for line in moved.filter(|line| config::is_shared(line, source.common_properties())) {
+        let has_plugin = config::names_plugin(source.common_properties());
+        for line in moved.filter(|line| config::is_shared(line, has_plugin)) {
             let value = source.get("kafka", "properties", line).cloned().unwrap_or_default();
             node.set(&["controller", "properties", line], value);
         }
     }
     let mut notes = Vec::new();
+    let has_plugin = config::names_plugin(for_all.keys().map(String::as_str));
     for (line, value) in for_all.iter().filter_map(|(line, value)| Some((line, value.as_str()?))) {
         let without = sources.iter().filter(|source| !source.node.has(Role::Kafka) && lacks(source, line));
         let without: Vec<&NodeFile> = without.collect();
         // A default of kafka-node is reported by each import, with the other new properties.
         let is_new = !without.is_empty() && sources.iter().any(|it| it.get("kafka", "properties", line).is_some());
-        if !is_new || !config::changes_controllers(line, value, for_all.keys().map(String::as_str)) {
+        if !is_new || !config::changes_controllers(line, value, has_plugin) {
             continue;
         }
         let had_authorizer = without.iter().all(|source| !lacks(source, AUTHORIZER));
