@@ -4,6 +4,8 @@
 //! Each old property is covered by a key of the draft (the new configuration), left out, or copied into the draft
 //! unchanged. A difference without an explanation is a bug in kafka-node, so the import is refused.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::config::{self, is_secret, without_loopback};
 use crate::model::Role;
 use crate::plan::java_flags::best_known;
@@ -13,9 +15,10 @@ use crate::plan::{HostFacts, Java, KafkaInstall, Plan, ServiceSpec, make};
 use super::broker::host_and_port;
 use super::controller::split_listeners;
 use super::draft::DraftNode;
+use super::nodes::Lines;
 use super::properties::{BYTE_ORDER_MARK, is_comment};
 use super::voters::{BOOTSTRAP, VOTERS};
-use super::{Effective, FileContent, Import, NoteKind, Service, shown};
+use super::{Effective, Import, NoteKind, Service, shown};
 
 /// Known properties, with what import does with each.
 const KNOWN: &str = include_str!("known.txt");
@@ -59,11 +62,17 @@ impl<'a> Import<'a> {
             }
             let mut earlier_values = Effective::new();
             let pairs = parse(&text.bytes);
+            let lines = text.lines();
+            let last: BTreeMap<&str, usize> =
+                pairs.iter().enumerate().map(|(at, (key, _))| (key.as_str(), at)).collect();
             for (at, (key, value)) in pairs.iter().cloned().enumerate() {
                 // If a key is set twice, only the last line counts.
-                if !pairs.iter().skip(at + 1).any(|(later, _)| *later == key) {
-                    self.check_value(text, &key, &value);
-                    self.mistyped(text, &key, &value);
+                if last.get(key.as_str()) == Some(&at) {
+                    let notes_before = self.notes.len();
+                    self.check_value(&lines, &key, &value);
+                    if self.notes.len() == notes_before {
+                        self.mistyped(&lines, &key, &value);
+                    }
                 }
                 let now = shown(&key, &value);
                 if let Some(first) = earlier_values.insert(key.clone(), value.clone()).filter(|first| *first != value) {
@@ -81,7 +90,7 @@ impl<'a> Import<'a> {
 
     /// Reports text that Java reads as part of a name or value, although the author did not intend that: a byte order
     /// mark, quotes, or a comment after the value.
-    fn check_value(&mut self, text: &FileContent, key: &str, value: &str) {
+    fn check_value(&mut self, text: &Lines<'_>, key: &str, value: &str) {
         if let Some(meant) = key.strip_prefix(BYTE_ORDER_MARK).filter(|meant| !is_comment(meant)) {
             let why = "the file begins with a byte order mark, which Java reads as part of this property's name: save the file without the mark";
             self.refuse(format!("{} in {}:1", shown(meant, value), text.path), why);
@@ -123,7 +132,7 @@ impl<'a> Import<'a> {
     }
 
     /// Refuses values that Kafka cannot parse as an integer or a boolean.
-    fn mistyped(&mut self, text: &FileContent, key: &str, value: &str) {
+    fn mistyped(&mut self, text: &Lines<'_>, key: &str, value: &str) {
         let value = value.trim();
         let is_kafka = OF_KAFKA.split_whitespace().any(|beginning| key.starts_with(beginning));
         let has_end = |ends: &str| ends.split_whitespace().any(|end| key.ends_with(end));
@@ -135,7 +144,7 @@ impl<'a> Import<'a> {
             return;
         };
         // A configuration provider replaces `${file:..}`.
-        if is_kafka && !value.starts_with("${") && !self.notes.iter().any(|note| note.what == text.line(key)) {
+        if is_kafka && !value.starts_with("${") {
             self.refuse(text.line(key), format!("Kafka cannot start, because it expects {expected} here"));
         }
     }
@@ -151,8 +160,9 @@ impl<'a> Import<'a> {
             for (_, file, planned) in
                 self.old_and_new(&plan).into_iter().filter(|(service_role, ..)| *service_role == role)
             {
+                let noted = self.keys_of_notes(|_| true);
                 for (key, value) in file {
-                    if !self.notes.iter().any(|note| note.key == labelled(role, key)) {
+                    if !noted.contains(&labelled(role, key)) {
                         self.import_line(role, (key, value), planned.get(key).map(String::as_str), me);
                     }
                 }
@@ -176,6 +186,10 @@ impl<'a> Import<'a> {
         for warning in plan.warnings.iter().skip(plan.config.warnings.len()) {
             self.warn("this machine", &warning.text);
         }
+    }
+
+    fn keys_of_notes(&self, has_kind: impl Fn(NoteKind) -> bool) -> BTreeSet<String> {
+        self.notes.iter().filter(|note| has_kind(note.kind)).map(|note| note.key.clone()).collect()
     }
 
     /// Checks the replication of internal topics. kafka-node may write lower values than Kafka's defaults, since it
@@ -313,9 +327,9 @@ impl<'a> Import<'a> {
 
     /// Refuses the import if a value would change without an explanation. Reports the properties that kafka-node adds.
     fn verify(&mut self, role: Role, file: &Effective, planned: &Effective) {
+        let reported = self.keys_of_notes(|kind| !matches!(kind, NoteKind::Taken | NoteKind::ByNode));
         for (key, value) in file {
-            let is_reported = |kind| !matches!(kind, NoteKind::Taken | NoteKind::ByNode);
-            let explained = self.notes.iter().any(|note| note.key == labelled(role, key) && is_reported(note.kind));
+            let explained = reported.contains(&labelled(role, key));
             if !explained && planned.get(key).is_none_or(|planned| normalized(key, planned) != normalized(key, value)) {
                 let now = planned.get(key).map_or("nothing".to_owned(), |planned| shown(key, planned));
                 let why = format!(
@@ -324,9 +338,10 @@ impl<'a> Import<'a> {
                 self.refuse(shown(key, value), why);
             }
         }
+        let noted = self.keys_of_notes(|_| true);
         let is_reported = |key: &String| {
             let may_have_note = role == Role::Controller || INTERNAL_TOPICS.iter().any(|(name, _)| name == key);
-            may_have_note && self.notes.iter().any(|note| note.key == labelled(role, key))
+            may_have_note && noted.contains(&labelled(role, key))
         };
         let new = planned.iter().filter(|(key, _)| !file.contains_key(*key) && !is_reported(key));
         // These only spell out what the old service has assumed.

@@ -215,8 +215,11 @@ pub fn convert(found: &Found) -> Imported {
 impl Imported {
     fn new(draft: &Draft, source_nodes: &str, mut notes: Vec<Note>) -> Imported {
         // Group the notes that have the same reason.
-        let reasons: Vec<String> = notes.iter().map(|note| note.why.clone()).collect();
-        notes.sort_by_key(|note| (note.kind, reasons.iter().position(|why| *why == note.why)));
+        let mut first_with_reason = BTreeMap::new();
+        for (at, note) in notes.iter().enumerate() {
+            first_with_reason.entry(note.why.clone()).or_insert(at);
+        }
+        notes.sort_by_key(|note| (note.kind, first_with_reason.get(&note.why).copied()));
         let refused = notes.last().is_some_and(|worst| worst.kind == NoteKind::Refused);
         let toml = (!refused).then(|| draft.toml(source_nodes));
         let shown_toml = draft.shown().toml(source_nodes);

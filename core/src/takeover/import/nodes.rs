@@ -5,6 +5,7 @@
 //! The files of one node show only the quorum members (ZooKeeper servers or controllers) of the other nodes. Import
 //! assumes that the other nodes run the same services as this one; `--join` with their files verifies that.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::config::{CONTROLLERS, HIDDEN, may_show};
@@ -34,13 +35,34 @@ pub(super) fn import_error<T>(what: impl Into<String>, why: impl Into<String>) -
     Err((what.into(), why.into()))
 }
 
+/// The last line that sets each key of a properties file.
+pub(super) struct Lines<'a> {
+    pub path: &'a str,
+    /// The text of the line, and its number.
+    by_key: BTreeMap<String, (String, usize)>,
+}
+
 impl FileContent {
+    pub(super) fn lines(&self) -> Lines<'_> {
+        let mut by_key = BTreeMap::new();
+        for (index, line) in String::from_utf8_lossy(&self.bytes).lines().enumerate() {
+            if let Some((key, _)) = parse(line.as_bytes()).into_iter().next() {
+                by_key.insert(key, (line.to_owned(), index + 1));
+            }
+        }
+        Lines { path: &self.path, by_key }
+    }
+
+    /// [`Lines::line`] for a single key.
+    pub(super) fn line(&self, key: &str) -> String {
+        self.lines().line(key)
+    }
+}
+
+impl Lines<'_> {
     /// The last line that sets `key`, with its file and line number.
     pub(super) fn line(&self, key: &str) -> String {
-        let text = String::from_utf8_lossy(&self.bytes);
-        let sets_key = |line: &str| parse(line.as_bytes()).first().is_some_and(|(name, _)| name == key);
-        let line = text.lines().zip(1..).filter(|(line, _)| sets_key(line)).last();
-        let Some((line, number)) = line else { return self.path.clone() };
+        let Some((line, number)) = self.by_key.get(key) else { return self.path.to_owned() };
         // A colon or a space may separate key and value too.
         let hides = parse(line.as_bytes()).iter().any(|(key, value)| !may_show(key, value));
         let line = if hides { format!("{key}={HIDDEN}") } else { line.trim().to_owned() };

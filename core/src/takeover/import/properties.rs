@@ -107,8 +107,10 @@ pub fn with_absolute_paths(key: &str, text: &str, directory: &Path, entry: &dyn 
     let mut result = String::new();
     for part in text.split_inclusive(is_separator) {
         let word = part.trim_end_matches(is_separator);
-        let name = if result.is_empty() { key } else { &result }.trim_end_matches('=').to_lowercase();
-        let is_named = ["dir", "path", "file", "location"].iter().any(|end| name.ends_with(end));
+        let name = if result.is_empty() { key } else { &result }.trim_end_matches('=');
+        let has_end =
+            |end: &str| name.get(name.len().saturating_sub(end.len())..).is_some_and(|it| it.eq_ignore_ascii_case(end));
+        let is_named = ["dir", "path", "file", "location"].into_iter().any(has_end);
         let has_form =
             !word.is_empty() && !word.starts_with(['/', '-', '$']) && (is_named || word.contains(['/', '.']));
         let path = absolute(directory, word);
