@@ -4,6 +4,7 @@
 //! Conditions, loops and the output of programs are not evaluated. A value that depends on one of them contains
 //! [`UNKNOWN`], so that the caller knows that the value is incomplete.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -15,6 +16,12 @@ use super::scripts::{is_start, mentions};
 pub(super) const UNKNOWN: char = '\0';
 /// The maximum depth of scripts that run other scripts. Real installations have fewer levels.
 const DEEPEST: usize = 8;
+/// The longest value of a variable, in bytes. Linux starts no program with a longer one (`MAX_ARG_STRLEN`).
+const LONGEST_VALUE: usize = 128 * 1024;
+/// The bytes that may replace variables in one unit and its scripts. A class path that grows by 200 jars needs 2 MB.
+pub(super) const MOST_SUBSTITUTED: usize = 16 * 1024 * 1024;
+/// Both limits, for a message.
+pub(super) const BEYOND_LIMITS: &str = "with variables of more than 128 KiB each or 16 MiB in all";
 
 /// Returns the text of a file, or `None` if it cannot be read.
 pub type ReadFile<'a> = &'a mut dyn FnMut(&Path) -> Option<String>;
@@ -46,6 +53,8 @@ pub(super) struct Shell<'a> {
     /// `set -a` is in effect: every variable is exported.
     pub exports: bool,
     pub depth: usize,
+    /// What is left of [`MOST_SUBSTITUTED`]; `None` beyond a limit.
+    pub room: Cell<Option<usize>>,
 }
 
 /// Programs that run the command in their arguments.
@@ -64,6 +73,17 @@ fn is_wrapper(name: &str) -> bool {
 }
 
 impl Shell<'_> {
+    /// Whether the variables have become too long. No result of this shell counts then.
+    pub fn is_beyond_limits(&self) -> bool {
+        self.room.get().is_none()
+    }
+
+    /// Whether the limits allow systemd to replace each variable in `command`, even with the longest value.
+    pub fn can_substitute(&self, command: &str) -> bool {
+        let longest = self.environment.values().map(String::len).max().unwrap_or(0);
+        longest <= LONGEST_VALUE && longest.saturating_mul(command.matches('$').count()) <= MOST_SUBSTITUTED
+    }
+
     /// Runs a command whose words are already expanded.
     pub fn run(&mut self, words: &[String]) -> Started {
         let Some((program, rest)) = words.split_first() else { return Started::Other };
@@ -164,6 +184,9 @@ impl Shell<'_> {
     fn lines(&mut self, text: &str) -> Option<Started> {
         let (mut within, mut tested) = (0_usize, false);
         for Command { before, words } in commands(text) {
+            if self.is_beyond_limits() {
+                return Some(Started::Unclear);
+            }
             let mut words = words.as_slice();
             tested = before == "||" || before == "&&" && tested;
             while let Some((first, rest)) = words.split_first() {
@@ -236,6 +259,10 @@ impl Shell<'_> {
         let (name, value) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
         let value = value.map(|value| self.expand(value, false).concat());
         let Some(mut value) = value.or_else(|| self.own.remove(name)) else { return };
+        if value.len() > LONGEST_VALUE {
+            self.room.set(None);
+            return;
+        }
         if !is_unconditional {
             value.push(UNKNOWN);
         }
@@ -248,6 +275,9 @@ impl Shell<'_> {
         let (mut words, mut last, mut quote) = (Vec::new(), None::<String>, None);
         let mut rest = word;
         while let Some(c) = rest.chars().next() {
+            if self.is_beyond_limits() {
+                return vec![UNKNOWN.to_string()];
+            }
             rest = rest.get(c.len_utf8()..).unwrap_or_default();
             match (quote, c) {
                 (Some(open), c) if c == open => quote = None,
@@ -270,6 +300,7 @@ impl Shell<'_> {
                 }
                 (_, '$') => {
                     let (value, after) = self.variable(rest);
+                    self.room.set(self.room.get().and_then(|room| room.checked_sub(value.len())));
                     rest = after;
                     match quote {
                         // Without quotes, the value is split at whitespace.

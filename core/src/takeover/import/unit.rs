@@ -4,6 +4,7 @@
 //! The files are parsed as systemd does (`load-fragment.c`, `extract-word.c`, `env-file.c`): a unit has words with
 //! quotes and C escapes, but an environment file has neither words nor `export`.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +14,7 @@ use crate::takeover::command::recognized;
 use crate::takeover::service::{Jvm, ServiceManager};
 
 use super::scripts::{command_line, mentions};
-use super::shell::{ReadFile, Shell, Started, UNKNOWN, base, is_name};
+use super::shell::{BEYOND_LIMITS, MOST_SUBSTITUTED, ReadFile, Shell, Started, UNKNOWN, base, is_name};
 
 /// What a unit would start.
 pub enum Starts {
@@ -73,6 +74,7 @@ pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBu
         arguments: Vec::new(),
         exports: false,
         depth: 0,
+        room: Cell::new(Some(MOST_SUBSTITUTED)),
     };
     let limit = last("LimitNOFILE").or(last("DefaultLimitNOFILE")).and_then(|limit| limit.rsplit(':').next());
     // In another root directory, the paths in the properties are not those of kafka-node.
@@ -80,6 +82,10 @@ pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBu
     let mut unclear = Starts::Other;
     // A unit with `Type=oneshot` may have several commands.
     for command in values("ExecStart") {
+        let beyond_limits = || Starts::Unclear(format!("{command} {BEYOND_LIMITS}"));
+        if !shell.can_substitute(command) {
+            return beyond_limits();
+        }
         let words = match shell.run(&arguments(command, &shell.environment)) {
             Started::Service(words) if words.iter().any(|word| word.contains(UNKNOWN)) => Some(Vec::new()),
             Started::Service(words) if base(words.first().map_or("", String::as_str)) == "java" => Some(words),
@@ -88,6 +94,9 @@ pub fn starts(name: &str, text: &str, read: ReadFile<'_>, needs: &mut Vec<PathBu
             Started::Program => is_named(name, command).then(Vec::new),
             Started::Other => None,
         };
+        if shell.is_beyond_limits() {
+            return beyond_limits();
+        }
         let Some(words) = words else { continue };
         let is_known = chroot.is_none() && !words.iter().any(|word| word.contains(UNKNOWN));
         shell.environment.retain(|_, value| !value.contains(UNKNOWN));
@@ -233,4 +242,28 @@ pub fn words(text: &str) -> Vec<String> {
     }
     words.extend(word);
     words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a unit with these lines starts, if its script has `lines` before the start of the broker.
+    fn started(unit: &str, lines: &str) -> Starts {
+        let script = format!("{lines}\nexec /opt/kafka/bin/kafka-server-start.sh /etc/server.properties\n");
+        let mut read = |path: &Path| (path == Path::new("/opt/start.sh")).then(|| script.clone());
+        starts("kafka.service", &format!("[Service]\n{unit}\n"), &mut read, &mut Vec::new())
+    }
+
+    #[test]
+    fn variables_beyond_the_limits_are_named() {
+        let is_refused = |starts: Starts| matches!(starts, Starts::Unclear(what) if what.ends_with(BEYOND_LIMITS));
+        let unit = "ExecStart=/opt/start.sh";
+        let doubled = |times: usize| format!("A=x\n{}", "A=$A$A\n".repeat(times));
+        assert!(matches!(started(unit, &doubled(17)), Starts::Service(_)));
+        assert!(is_refused(started(unit, &doubled(18))));
+        assert!(is_refused(started(unit, &format!("{}echo{}", doubled(17), " $A".repeat(200)))));
+        let repeated = format!("Environment=A={}\n{unit}{}", "x".repeat(100_000), " ${A}".repeat(200));
+        assert!(is_refused(started(&repeated, "")));
+    }
 }
