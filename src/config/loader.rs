@@ -14,8 +14,8 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use super::{
-    Config, ConfigError, ConfigWarning, Content, LARGEST_FILE, Origin, Source, Texts, WarningKind, fill_secrets,
-    lacks_id, local_addresses, read,
+    Config, ConfigError, ConfigWarning, Content, DROP_INS_MIB, LARGEST_FILE, MOST_DROP_INS, Origin, Source, Texts,
+    WarningKind, fill_secrets, lacks_id, local_addresses, read,
 };
 
 /// Reads and validates the main file and its drop-ins. The error is the complete text for the operator.
@@ -152,17 +152,41 @@ fn files(source: &Source) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
 
 /// The names and contents of the drop-ins of this main file.
 pub(crate) fn drop_ins(main: &Path) -> Result<Vec<(String, Vec<u8>)>, ConfigError> {
-    drop_in_paths(main)?.map(|path| Ok((path.display().to_string(), bytes_of(&path)?))).collect()
+    let mut files = Vec::new();
+    let mut total = 0;
+    for path in drop_in_paths(main)? {
+        let bytes = bytes_of(&path)?;
+        total += bytes.len();
+        if total > DROP_INS_MIB << 20 {
+            let what = format!(
+                "the drop-ins in {} have more than {DROP_INS_MIB} MiB together, expected a few kilobytes",
+                conf_d(main).display()
+            );
+            return Err(ConfigError::new(&what));
+        }
+        files.push((path.display().to_string(), bytes));
+    }
+    Ok(files)
 }
 
 fn drop_in_paths(main: &Path) -> Result<impl Iterator<Item = PathBuf>, ConfigError> {
-    Ok(in_conf_d(main)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "toml")))
+    let mut paths = in_conf_d(main)?;
+    paths.retain(|path| path.extension().is_some_and(|it| it == "toml"));
+    if paths.len() > MOST_DROP_INS {
+        let what = format!("{} has {} drop-ins, expected {MOST_DROP_INS} at most", conf_d(main).display(), paths.len());
+        return Err(ConfigError::new(&what));
+    }
+    Ok(paths.into_iter())
+}
+
+fn conf_d(main: &Path) -> PathBuf {
+    main.parent().unwrap_or(Path::new("")).join("conf.d")
 }
 
 /// `conf.d/*` in the directory of the main file, sorted by name. Hidden files are ignored, because editors keep backup
 /// copies in them.
 fn in_conf_d(main: &Path) -> Result<Vec<PathBuf>, ConfigError> {
-    let directory = main.parent().unwrap_or(Path::new("")).join("conf.d");
+    let directory = conf_d(main);
     let names = fs::read_dir(&directory).and_then(|entries| {
         let names: io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.file_name())).collect();
         names

@@ -18,6 +18,7 @@ mod file;
 mod fingerprint;
 mod invisible;
 mod kind;
+mod limits;
 pub mod locked_out;
 pub mod loggers;
 mod loopback;
@@ -55,6 +56,7 @@ pub use endpoints::{Endpoint, Ensemble, Listener, MECHANISMS, Server};
 pub(crate) use endpoints::{inter_broker_listener, protocol_in};
 pub use file::{ConfigError, LARGEST_FILE};
 pub use kind::{ClusterKind, Migrating};
+pub use limits::{DROP_INS_MIB, MOST_DROP_INS};
 pub use loopback::PLANNED_LOGIN;
 pub(crate) use loopback::{LOGIN_KEY, PLANNED_USER, without_loopback};
 pub(crate) use members::{INIT_TICKS, TICK_MILLIS};
@@ -142,6 +144,7 @@ fn read_as<T: AsRef<[u8]>>(
     }
     let merged = |all: &Files<'_>| {
         let mut tables = file::tables(std::iter::once(&defaults).chain(&all.0))?;
+        limits::check(&tables)?;
         edit(&mut tables);
         Ok::<_, ConfigError>(tables)
     };

@@ -35,6 +35,26 @@ fn drop_ins_beside_the_file_are_read_in_the_order_of_their_names() {
 }
 
 #[test]
+fn drop_ins_are_limited_in_number_and_in_total_size() {
+    for (most, text, expected) in [
+        (1_000, String::new(), "conf.d has 1001 drop-ins, expected 1000 at most"),
+        (8, " ".repeat(1024 * 1024), "conf.d have more than 8 MiB together"),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let main = directory.path().join("kafka-node.toml");
+        fs::write(&main, NODE).expect("written");
+        fs::create_dir(directory.path().join("conf.d")).expect("made");
+        for number in 0..most {
+            fs::write(directory.path().join(format!("conf.d/{number}.toml")), &text).expect("written");
+        }
+        load_from(&main).expect("accepted at the limit");
+        fs::write(directory.path().join("conf.d/more.toml"), "\n").expect("written");
+        let refusal = refusal(&main);
+        assert!(refusal.contains(expected), "{refusal}");
+    }
+}
+
+#[test]
 fn what_is_no_readable_file_is_said_to_be_none() {
     let directory = tempfile::tempdir().expect("a directory");
     let at = |name: &str| directory.path().join(name);
