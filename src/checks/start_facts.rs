@@ -10,7 +10,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -22,6 +22,7 @@ use nix::unistd::{AccessFlags, access};
 use crate::config::{Config, METADATA_DIR, QuorumKind};
 use crate::machine::background::spawn;
 use crate::machine::capacity::Capacity;
+use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
 use crate::machine::names;
@@ -42,8 +43,6 @@ pub(crate) use crate::machine::mounts::unmounted;
 
 /// Time limit for all checks together.
 const LIMIT: Duration = Duration::from_secs(2);
-/// Maximum number of bytes read from a small file; `myid` has 2 bytes, `meta.properties` 100.
-const SMALL: u64 = 64 * 1024;
 /// The directory of KRaft's metadata log.
 pub(crate) const METADATA_LOG: &str = "__cluster_metadata-0";
 
@@ -66,13 +65,17 @@ pub fn directories(config: &Config, role: Role, wanted: impl Fn(&Path) -> bool) 
 /// step.
 pub fn changed_voters(config: &Config, role: Role) -> Option<PathBuf> {
     let record = config.paths.state_dir.join(role.as_str()).join(VOTERS);
-    let before = fs::read_to_string(&record).unwrap_or_default();
+    let is_safe = match capped::read_to_string(&record, capped::SHORT) {
+        // As with a damaged record, no former voter is known.
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => false,
+        before => is_safe_change(&before.unwrap_or_default(), &voters(config, role)),
+    };
     // The voters of a dynamic quorum do not follow the configuration.
     let directory = &config.controller.data_dir;
     let is_dynamic = config.controller.quorum == QuorumKind::Dynamic
         && (static_voters(directory).is_none() || has_become_dynamic(directory));
     let is_member = config.this_node().roles.has(role) && !is_dynamic && !config.is_outside_ensemble();
-    (is_member && !is_safe_change(&before, &voters(config, role))).then_some(record)
+    (is_member && !is_safe).then_some(record)
 }
 
 /// The file in which Kafka lists the voters of a static quorum, and their ids, if `directory` has the metadata log.
@@ -469,9 +472,8 @@ fn state(path: &Path) -> DirectoryState {
 }
 
 fn content(path: &Path) -> Fact<Option<Vec<u8>>> {
-    let mut bytes = Vec::new();
-    match fs::File::open(path).and_then(|file| file.take(SMALL).read_to_end(&mut bytes)) {
-        Ok(_) => Ok(Some(bytes)),
+    match capped::read(path, capped::SHORT) {
+        Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error.to_string()),
     }
@@ -480,4 +482,21 @@ fn content(path: &Path) -> Fact<Option<Vec<u8>>> {
 pub(crate) fn space(path: &Path) -> Option<Space> {
     let Capacity { size, free, inodes, free_inodes } = Capacity::of(path).ok()?;
     Some(Space { free, total: size, free_files: (inodes > 0).then_some(free_inodes) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_oversized_record_of_the_voters_does_not_count_as_missing() {
+        let state_dir = tempfile::tempdir().expect("a directory");
+        let text = format!("[[node]]\nname = 'a'\nid = 1\n[paths]\nstate_dir = '{}'\n", state_dir.path().display());
+        let config = crate::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid");
+        assert_eq!(changed_voters(&config, Role::ZooKeeper), None);
+        let record = state_dir.path().join("zookeeper").join(VOTERS);
+        fs::create_dir(state_dir.path().join("zookeeper")).expect("made");
+        fs::File::create(&record).and_then(|file| file.set_len(capped::SHORT + 1)).expect("a file of zeros");
+        assert_eq!(changed_voters(&config, Role::ZooKeeper), Some(record));
+    }
 }

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use crate::logs::deeds;
 use crate::logs::entries::Journal;
 use crate::logs::{Losses, ReportedTrouble, Step};
+use crate::machine::capped;
 use crate::machine::host::uptime;
 use crate::machine::proc::ProcessId;
 use crate::model::{Automatic, Moment, Priority, Progress, Role, Roles, RunId, SessionId};
@@ -158,7 +159,8 @@ impl Children {
         self.hide_secrets_of(running);
         let plan = Arc::clone(&self.plan);
         // A broker logs its connections until it restarts, even if no port is closing any more.
-        let mut rendered = spec.files.iter().skip(1).filter_map(|file| fs::read_to_string(&file.path).ok());
+        let mut rendered =
+            spec.files.iter().skip(1).filter_map(|file| capped::read_to_string(&file.path, capped::LONG).ok());
         let acceptor = rendered.any(|text| text.contains(ACCEPTORS[0])).then(|| Arc::clone(&self.acceptor));
         self.start_task(plan, spec, run, Watches::adopted(role), |mut task, orders| {
             task.acceptor = task.acceptor.or(acceptor);

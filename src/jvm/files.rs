@@ -16,6 +16,7 @@ use std::path::Path;
 
 use crate::checks::is_blank;
 use crate::machine::atomic_write::{Durability, create_whole, write_whole};
+use crate::machine::capped;
 use crate::model::SpawnFailure;
 use crate::plan::{RenderedFile, ServiceSpec, features, login, properties};
 
@@ -75,7 +76,7 @@ pub(crate) fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure>
 /// Removes an empty file, which prevents the service from starting. A full disk leaves such files, and they contain
 /// nothing to lose.
 fn remove_blank(path: &Path) -> io::Result<()> {
-    match fs::read(path) {
+    match capped::read(path, capped::SHORT) {
         Ok(present) if is_blank(&present) => fs::remove_file(path),
         // If the file cannot be read, the code that needs it reports that.
         Ok(_) | Err(_) => Ok(()),
@@ -86,14 +87,15 @@ fn remove_blank(path: &Path) -> io::Result<()> {
 fn write_once(file: &RenderedFile) -> Result<(), SpawnFailure> {
     let path = &file.path;
     write_if_absent(path, file.text.as_bytes())?;
-    check_id(file, &fs::read(path).map_err(|error| failure(path, &error))?)
+    check_id(file, &capped::read(path, capped::SHORT).map_err(|error| failure(path, &error))?)
 }
 
 /// Writes the features of a new cluster if the controller's directory is not formatted yet. A formatted directory
 /// belongs to a cluster that already has features. Kafka reads the file at each start, so one that it cannot use is
 /// replaced; that changes no feature of a cluster that has a metadata log.
 fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
-    if fs::read(&file.path).is_ok_and(|present| features::is_of_later_release(&present, &file.text)) {
+    if capped::read(&file.path, capped::SHORT).is_ok_and(|present| features::is_of_later_release(&present, &file.text))
+    {
         return write_whole(&file.path, &features::encoded(&file.text), PLAIN_MODE, Durability::PowerCut)
             .map_err(|error| failure(&file.path, &error));
     }
@@ -238,5 +240,16 @@ mod tests {
         let error = write_once(&rendered(&path, "1\n")).expect_err("no directory").to_string();
         assert!(error.contains("not-mounted/myid"), "{error}");
         assert!(!dir.path().join("not-mounted").exists());
+    }
+
+    #[test]
+    fn an_oversized_identity_file_is_named_and_stays() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("meta.properties");
+        File::create(&path).and_then(|file| file.set_len(capped::SHORT + 1)).expect("a file of zeros");
+        let file = RenderedFile { path: path.clone(), text: "version=1\nnode.id=1\n".to_owned() };
+        let failure = write_identity(&[file]).expect_err("refused").to_string();
+        assert!(failure.contains("meta.properties: it has more than 1 MB"), "{failure}");
+        assert_eq!(fs::metadata(&path).expect("still there").len(), capped::SHORT + 1);
     }
 }

@@ -9,7 +9,6 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::capped;
 use crate::machine::chosen_security;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::node_config::{in_phase, load_in_phase};
@@ -121,7 +121,7 @@ impl Record {
 
     /// `None` if there is no usable record. Blocks.
     pub fn read(state_dir: &Path, role: Role) -> Option<Record> {
-        serde_json::from_slice(&fs::read(file(state_dir, role)).ok()?).ok()
+        serde_json::from_slice(&capped::read(file(state_dir, role), capped::LONG).ok()?).ok()
     }
 
     /// Blocks.

@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::config::pairs;
+use crate::machine::capped;
 use crate::machine::node_release::{open_jar, release_of};
 use crate::machine::processes::{HIDDEN_PROCESSES, command_line, hides_jvm, may_be_truncated, running};
 use crate::model::settings::Settings;
@@ -113,7 +114,7 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
     let argv = argv.map(|word| as_opened(&String::from_utf8_lossy(word), *pid)).collect();
     let mut files = Vec::new();
     for file in &spec.files {
-        files.push(match fs::read(&file.path) {
+        files.push(match capped::read(&file.path, capped::LONG) {
             Ok(text) => Some(text),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {

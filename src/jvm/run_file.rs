@@ -23,6 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn_blocking;
+use crate::machine::capped;
 use crate::machine::proc::{ProcessId, ProcessTag, boot_id};
 use crate::model::{Priority, Role, RunFact, RunId, SessionId};
 
@@ -175,7 +176,7 @@ impl RunFile {
     /// Reads the file in `state_dir`; a missing file means no runs. Changes nothing on disk.
     pub fn read(state_dir: &Path) -> Result<RunFile, RunFileError> {
         let path = RunFile::path(state_dir);
-        let bytes = match fs::read(&path) {
+        let bytes = match capped::read(&path, capped::LONG) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(RunFile::default()),
             Err(error) => return Err(RunFileError::Unreadable(path, error)),

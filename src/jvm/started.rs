@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{Config, Running, StartedWith, pairs};
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::capped;
 use crate::machine::last_start;
 use crate::machine::processes::{command_line, strings};
 use crate::model::{Role, RunId};
@@ -87,7 +88,8 @@ pub fn running(config: &Config) -> Running {
     let state_dir = &config.paths.state_dir;
     let records = RunFile::read(state_dir).unwrap_or_default().runs;
     let jvms = records.iter().rev().filter_map(|record| started_with(config, record).ok().flatten()).collect();
-    let brokers = fs::read(state_dir.join(BROKERS)).ok().and_then(|text| serde_json::from_slice(&text).ok());
+    let brokers =
+        capped::read(state_dir.join(BROKERS), capped::LONG).ok().and_then(|text| serde_json::from_slice(&text).ok());
     Running { jvms, brokers: brokers.unwrap_or_default() }
 }
 

@@ -2,16 +2,16 @@
 //! They count only for their own run; without them, the supervisor deletes what the broker has stored. The record's note
 //! counts until that is done.
 //!
-//! Effects: reads the run file and `/proc`; reads and writes a file in `state_dir`.
+//! Effects: through `run_file` and `machine`, reads the run file and `/proc`; reads and writes a file in `state_dir`.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
+use crate::machine::capped;
 use crate::model::settings::{Levels, Settings};
 use crate::model::{Role, RunId};
 use crate::plan::temporary::{self, Note, Targets};
@@ -37,7 +37,7 @@ pub fn broker_run(state_dir: &Path) -> Option<RunId> {
 }
 
 fn of_any_run(state_dir: &Path) -> Option<Record> {
-    serde_json::from_slice(&fs::read(file(state_dir)).ok()?).ok()
+    serde_json::from_slice(&capped::read(file(state_dir), capped::LONG).ok()?).ok()
 }
 
 /// `None` unless `apply` has begun to store settings for the broker that runs now. Blocks.

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 
 use xattr::FileExt;
 
+use super::capped;
+
 /// The events that a finished write survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
@@ -27,7 +29,7 @@ pub enum Durability {
 /// # Errors
 /// The reason why the old text is still there.
 pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
-    if durability == Durability::Process && fs::read(path).is_ok_and(|present| present == text) {
+    if durability == Durability::Process && capped::read(path, text.len() as u64).is_ok_and(|present| present == text) {
         // Restore the mode if an operator changed it. If that is impossible (a link, a file of another user), replace
         // the file.
         if restore_mode(path, mode).is_ok_and(|is_file| is_file) {
@@ -35,6 +37,15 @@ pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) 
         }
     }
     replace(path, durability, |temporary| write_new(temporary, text, mode, durability).map(drop))
+}
+
+/// As [`write_whole`], with the content of the file `from`, which may be larger than the memory.
+pub fn copy_whole(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
+    replace(to, Durability::PowerCut, |temporary| {
+        let mut file = write_new(temporary, b"", mode, Durability::Process)?;
+        io::copy(&mut File::open(from)?, &mut file)?;
+        file.sync_all()
+    })
 }
 
 /// As [`write_whole`], for a file that belongs to an operator. It keeps its owner, group, mode, ACL and SELinux
@@ -151,5 +162,17 @@ mod tests {
         write_whole(&path, b"second", 0o640, Durability::PowerCut).expect("second");
         assert_eq!(fs::read(&path).expect("text"), b"second");
         assert_eq!(fs::read_dir(dir.path()).expect("entries").count(), 1);
+    }
+
+    #[test]
+    fn a_copy_replaces_a_file_only_if_its_source_can_be_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [from, to] = ["from", "to"].map(|name| dir.path().join(name));
+        fs::write(&to, "old").expect("written");
+        assert!(copy_whole(&from, &to, 0o640).is_err());
+        assert_eq!(fs::read(&to).expect("text"), b"old");
+        fs::write(&from, "new").expect("written");
+        copy_whole(&from, &to, 0o640).expect("copied");
+        assert_eq!(fs::read(&to).expect("text"), b"new");
     }
 }

@@ -15,13 +15,14 @@ use crate::config::security::{KAFKA_LOGIN, SecurityPhase};
 use crate::config::{Config, ConfigError, Running, load_texts};
 
 use super::atomic_write::{Durability, write_whole};
+use super::capped;
 
 pub(crate) fn file(config: &Config) -> PathBuf {
     config.paths.state_dir.join(KAFKA_LOGIN)
 }
 
 fn read(path: &Path) -> Option<Logins> {
-    Logins::parse(&fs::read_to_string(path).ok()?)
+    Logins::parse(&capped::read_to_string(path, capped::SHORT).ok()?)
 }
 
 /// `None` if the bundle is missing, or has logins of the operator's own. Blocks.

@@ -1,17 +1,16 @@
 //! The file in `state_dir` with the ZooKeeper servers that `kafka-node apply` has chosen as the present members.
 //! `membership::ensemble` writes it, and `config::members` has its meaning.
 //!
-//! Effects: reads the file.
+//! Effects: through `capped`, reads the file.
 
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
-
-use std::fs;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Config, Node};
 use crate::model::{NodeName, Role};
+
+use super::capped;
 
 #[derive(Serialize, Deserialize)]
 pub struct ChosenMembers {
@@ -31,7 +30,9 @@ pub fn file(config: &Config) -> PathBuf {
 
 /// `files` with the members that are stored for this node.
 pub fn apply(files: Config) -> Config {
-    let stored = fs::read(file(&files)).ok().and_then(|text| serde_json::from_slice::<ChosenMembers>(&text).ok());
+    let stored = capped::read(file(&files), capped::SHORT)
+        .ok()
+        .and_then(|text| serde_json::from_slice::<ChosenMembers>(&text).ok());
     match stored.and_then(|stored| stored.members(&files)) {
         Some(members) => files.with_members(Some(&members)),
         None => files,

@@ -17,6 +17,7 @@ use crate::config::{Config, ConfigError, load_texts};
 use crate::model::Role;
 
 use super::atomic_write::{Durability, write_whole};
+use super::capped;
 use super::{last_start, protections};
 
 fn file(config: &Config) -> PathBuf {
@@ -26,10 +27,12 @@ fn file(config: &Config) -> PathBuf {
 /// The phase in the file; if that is lost or damaged, the one in which a JVM was last ready (`jvm::former`).
 fn chosen(config: &Config) -> Option<SecurityPhase> {
     let of_record = |role: Role| {
-        let record = fs::read(config.paths.state_dir.join(format!("{role}.ready"))).ok()?;
+        let record = capped::read(config.paths.state_dir.join(format!("{role}.ready")), capped::LONG).ok()?;
         serde_json::from_value(serde_json::from_slice::<Value>(&record).ok()?.pointer("/texts/security")?.clone()).ok()
     };
-    let chosen = fs::read_to_string(file(config)).ok().and_then(|text| serde_json::from_value(text.trim().into()).ok());
+    let chosen = capped::read_to_string(file(config), capped::SHORT)
+        .ok()
+        .and_then(|text| serde_json::from_value(text.trim().into()).ok());
     let chosen = chosen.or_else(|| Role::ALL.into_iter().filter_map(of_record).max());
     chosen.or_else(|| protections::is_secured(config).then_some(SecurityPhase::Closed))
 }

@@ -8,6 +8,7 @@ pub(crate) mod atomic_write;
 pub(crate) mod background;
 pub(crate) mod block_devices;
 pub(crate) mod capacity;
+pub(crate) mod capped;
 pub(crate) mod cgroup;
 pub(crate) mod chosen_logins;
 pub(crate) mod chosen_members;

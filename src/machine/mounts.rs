@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use crate::config::{Config, JavaHome, Paths};
 
 use super::Fact;
+use super::capped;
 use super::host::{HostRoot, release_directory};
 use super::node_release::chosen_release;
 
@@ -37,7 +38,7 @@ pub(crate) fn missing(root: &HostRoot, path: &Path, record: &Path, empty: bool) 
     let mut points = not_mounted(root, path);
     if empty {
         let mounts = mounts(root).unwrap_or_default();
-        let before = fs::read_to_string(record).unwrap_or_default();
+        let before = capped::read_to_string(record, capped::SHORT).unwrap_or_default();
         let before = before.lines().map(PathBuf::from).filter(|point| point.is_absolute());
         points.extend(before.filter(|point| !mounts.iter().any(|mount| mount.point == *point)));
     }

@@ -14,6 +14,7 @@ use crate::model::{Migration, MigrationPhase, Release};
 use crate::plan::inter_broker::{KEY, LastRun};
 use crate::plan::properties::parse;
 
+use super::capped;
 use super::kafka_jar;
 
 /// The file that records what this node's broker last ran with.
@@ -24,8 +25,9 @@ pub fn memory(config: &Config) -> PathBuf {
 /// What this node's broker last ran with. If an earlier version of kafka-node started it, this comes from the
 /// `server.properties` of that run.
 pub fn last_run(config: &Config) -> Option<LastRun> {
-    let read = |path: PathBuf| LastRun::read(&fs::read(path).ok()?);
-    read(memory(config)).or_else(|| read(config.paths.runtime_dir.join("server.properties")))
+    let read = |path: PathBuf, most: u64| LastRun::read(&capped::read(path, most).ok()?);
+    read(memory(config), capped::SHORT)
+        .or_else(|| read(config.paths.runtime_dir.join("server.properties"), capped::LONG))
 }
 
 /// The file that records the release that an upgrade has chosen for this node. It takes precedence over the link
@@ -36,7 +38,7 @@ pub fn chosen_file(config: &Config) -> PathBuf {
 
 /// The release that an upgrade has chosen for this node; `None` if the node runs what is in `[kafka] home`.
 pub fn chosen_release(config: &Config) -> Option<Release> {
-    read_release(&fs::read(chosen_file(config)).ok()?)
+    read_release(&capped::read(chosen_file(config), capped::SHORT).ok()?)
 }
 
 /// After a migration, a broker's data looks like that of a cluster with ZooKeeper. So each log directory has a copy of

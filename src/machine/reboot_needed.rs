@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crate::model::{Counted, Role, Version};
 
+use super::capped;
 use super::host::HostRoot;
 use super::processes::boot_time;
 use super::programs::Programs;
@@ -53,7 +54,7 @@ pub fn look(root: &HostRoot, state_dir: &Path, jvms: &[(Role, i32)], programs: &
             .and_then(|meta| meta.modified())
             .is_ok_and(|at| at.elapsed().is_ok_and(|age| age < ORDER_LIFE))
     };
-    match fs::read_to_string(&order) {
+    match capped::read_to_string(&order, capped::SHORT) {
         Ok(_) if !is_recent() => {
             needs.unknown.push("an earlier request to reboot this node has expired and is ignored".to_owned())
         }

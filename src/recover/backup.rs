@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tar::{Archive, Builder, Header};
 
 use crate::config::Config;
+use crate::machine::capped;
 use crate::machine::clock::unix_seconds;
 use crate::model::{MIB, NodeName, Role, size};
 use crate::security::bundles::CLIENTS;
@@ -214,10 +215,7 @@ fn header_of(meta: &fs::Metadata) -> Header {
 fn read_settings(path: &Path) -> io::Result<(Header, Vec<u8>)> {
     let file = File::open(path)?;
     let mut header = header_of(&file.metadata()?);
-    let mut bytes = Vec::new();
-    if file.take(LARGEST_SETTINGS + 1).read_to_end(&mut bytes)? as u64 > LARGEST_SETTINGS {
-        return Err(io::Error::other(format!("it has more than {}", size(LARGEST_SETTINGS))));
-    }
+    let bytes = capped::read_opened(&file, LARGEST_SETTINGS)?;
     header.set_size(bytes.len() as u64);
     Ok((header, bytes))
 }

@@ -15,6 +15,7 @@ use std::thread;
 use crate::checks::start_facts::METADATA_LOG;
 use crate::config::Config;
 use crate::jvm::{running_roles, started};
+use crate::machine::capped;
 use crate::machine::host::{self, HostRoot};
 use crate::model::{DirectoryId, PartitionId, Role};
 use crate::plan::properties;
@@ -160,7 +161,7 @@ fn replica(path: &Path, (topic, index): PartitionId, listed: Listed) -> io::Resu
 
 /// `None` if the file or the key is missing.
 fn value_in(file: &Path, key: &str) -> io::Result<Option<String>> {
-    let text = match fs::read(file) {
+    let text = match capped::read(file, capped::SHORT) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         text => text?,
     };

@@ -16,7 +16,7 @@ use crate::cluster::preconditions::empty_member::other_voters;
 use crate::config::Config;
 use crate::jvm::files::PLAIN_MODE;
 use crate::jvm::running_roles;
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, copy_whole, write_whole};
 use crate::machine::background::block_on;
 use crate::machine::chosen_members::{self, ChosenMembers};
 use crate::machine::clock::unix_seconds;
@@ -151,7 +151,7 @@ fn add_files(from: &Path, snapshots: &Path, transactions: &Path) -> io::Result<(
     }
     for name in names_in(from)? {
         let to = if name.starts_with("snapshot.") { snapshots } else { transactions };
-        write_whole(&to.join(&name), &fs::read(from.join(&name))?, PLAIN_MODE, Durability::PowerCut)?;
+        copy_whole(&from.join(&name), &to.join(&name), PLAIN_MODE)?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,6 +23,7 @@ use crate::client::kafka::settings::{Alteration, Levels, Resource, Settings};
 use crate::cluster::store::topic_settings::MIN_IN_SYNC;
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
+use crate::machine::capped;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::as_owner_of;
 use crate::model::{ActionMode, PartitionSeen};
@@ -226,7 +227,7 @@ async fn lock(state_dir: &Path, deadline: Deadline) -> Result<Flock<File>, Strin
 }
 
 fn read(state_dir: &Path) -> io::Result<Notes> {
-    match as_owner_of(state_dir, || fs::read(file(state_dir))) {
+    match as_owner_of(state_dir, || capped::read(file(state_dir), capped::LONG)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Notes::new()),
         bytes => Ok(serde_json::from_slice(&bytes?)?),
     }

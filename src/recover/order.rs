@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
+use crate::machine::capped;
 use crate::machine::clock::unix_seconds;
 use crate::machine::host::as_owner_of;
 
@@ -35,7 +36,7 @@ pub(super) fn files(config: &Config) -> PathBuf {
 
 /// An order that cannot be read, or that a later kafka-node has written, counts as none. Blocks.
 pub(crate) fn read(config: &Config) -> Option<Order> {
-    let order: Order = serde_json::from_slice(&fs::read(place(config, "order.json")).ok()?).ok()?;
+    let order: Order = serde_json::from_slice(&capped::read(place(config, "order.json"), capped::LONG).ok()?).ok()?;
     (order.version == ORDER_VERSION).then_some(order)
 }
 
@@ -70,7 +71,7 @@ pub(super) fn leave_expected(config: &Config, expected: &[Expected]) {
 }
 
 fn read_expected(config: &Config) -> Option<(u64, Vec<Expected>)> {
-    let bytes = as_owner_of(&config.paths.state_dir, || fs::read(place(config, "expected"))).ok()?;
+    let bytes = as_owner_of(&config.paths.state_dir, || capped::read(place(config, "expected"), capped::LONG)).ok()?;
     let (since, expected) = serde_json::from_slice(&bytes).ok()?;
     (unix_seconds().abs_diff(since) <= VALIDITY).then_some((since, expected))
 }
@@ -95,7 +96,9 @@ pub(crate) fn note_backup(config: &Config, backup: &Manifest, epoch: i32) -> Res
 
 /// Whether a copy that has reached `epoch` stems from this backup. Blocks.
 pub(super) fn has_restored(config: &Config, backup: &Manifest, epoch: i32) -> bool {
-    let noted = serde_json::from_slice::<(Manifest, i32)>(&fs::read(place(config, "restored")).unwrap_or_default());
+    let noted = serde_json::from_slice::<(Manifest, i32)>(
+        &capped::read(place(config, "restored"), capped::LONG).unwrap_or_default(),
+    );
     noted.is_ok_and(|(restored, first)| restored == *backup && epoch >= first)
 }
 
@@ -120,7 +123,7 @@ pub(super) fn drop_because(config: &Config, reason: &str) -> io::Result<()> {
 
 /// Why the last order was dropped, if it was. Blocks.
 pub(super) fn why_dropped(config: &Config) -> Option<String> {
-    as_owner_of(&config.paths.state_dir, || fs::read_to_string(place(config, "dropped"))).ok()
+    as_owner_of(&config.paths.state_dir, || capped::read_to_string(place(config, "dropped"), capped::SHORT)).ok()
 }
 
 pub(super) fn make_empty_directory(directory: &Path) -> io::Result<()> {

@@ -109,7 +109,7 @@ pub fn check_access(state_dir: &Path, changes: bool) -> io::Result<()> {
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, String> {
     // Opening a named pipe would block.
     let bytes = fs::metadata(path).and_then(|meta| match meta.is_file() && meta.len() <= LARGEST_FILE {
-        true => fs::read(path),
+        true => crate::machine::capped::read(path, LARGEST_FILE),
         false => Err(io::Error::other("it is too large, or not a regular file")),
     });
     match bytes {

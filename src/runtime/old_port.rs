@@ -16,6 +16,7 @@ use crate::jvm::acceptor::AcceptorLog;
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
+use crate::machine::capped;
 use crate::machine::clock::unix_seconds;
 use crate::machine::deadline::Deadline;
 use crate::machine::sockets;
@@ -112,7 +113,7 @@ impl OldPortWatch {
 impl Look {
     /// Blocks.
     fn take(file: Option<PathBuf>, addresses: &[SocketAddr], at: u64) -> Look {
-        let stored = file.and_then(|file| serde_json::from_slice(&fs::read(file).ok()?).ok());
+        let stored = file.and_then(|file| serde_json::from_slice(&capped::read(file, capped::LONG).ok()?).ok());
         Look { stored, open: sockets::clients(addresses), at }
     }
 }

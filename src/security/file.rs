@@ -4,9 +4,10 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::path::Path;
+
+use crate::machine::capped;
 
 use super::access::AccessError;
 
@@ -20,13 +21,7 @@ pub(crate) fn read_file(file: &Path) -> Result<Vec<u8>, AccessError> {
     if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(problem("this is not a regular file".to_owned()));
     }
-    let mut bytes = Vec::new();
-    let opened = File::open(file).and_then(|it| it.take(LARGEST_FILE + 1).read_to_end(&mut bytes));
-    opened.map_err(|error| problem(error.to_string()))?;
-    match bytes.len() as u64 > LARGEST_FILE {
-        true => Err(problem(format!("the file is larger than {LARGEST_FILE} bytes"))),
-        false => Ok(bytes),
-    }
+    capped::read(file, LARGEST_FILE).map_err(|error| problem(error.to_string()))
 }
 
 /// Whether the file certainly does not exist. A directory that this user may not enter proves nothing. Blocks.

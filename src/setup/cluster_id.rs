@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::{Config, ConfigError, Source, lacks_cluster_id, load, load_as, load_with_id, with_cluster_id};
 use crate::jvm::files::random;
+use crate::machine::capped;
 use crate::machine::host::{HostRoot, release_in};
 use crate::machine::node_release::chosen_file;
 use crate::model::{DirectoryId, Role};
@@ -118,7 +119,7 @@ pub(crate) fn random_id() -> Result<String, String> {
 /// The id of the KRaft cluster whose data this node has, with a file that contains it. The error says why no id may be
 /// offered.
 fn id_in_data(config: &Config, root: &HostRoot) -> Result<Option<(String, PathBuf)>, String> {
-    let read = |path: &Path| match fs::read(root.at(path)) {
+    let read = |path: &Path| match capped::read(root.at(path), capped::SHORT) {
         Err(error) if [NotFound, NotADirectory].contains(&error.kind()) => Ok(None),
         bytes => bytes.map(Some).map_err(|error| format!("cannot read {}: {error}", path.display())),
     };

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::checks::used_paths::UsedPath;
 use crate::jvm::home_paths::paths_in_home;
+use crate::machine::capped;
 use crate::machine::host::{is_of_packages, release_directory, release_in};
 use crate::machine::mounts;
 use crate::machine::node_release::{chosen_file, read_release};
@@ -35,7 +36,7 @@ pub(super) fn keep_link(step: SetupStep, version: &str) -> SetupStep {
 
 /// The release that `kafka-node upgrade` has chosen for the node. It takes precedence over `[kafka] home`.
 pub(super) fn chosen(machine: &Machine<'_>) -> Option<Release> {
-    read_release(&fs::read(machine.root.at(chosen_file(machine.config))).ok()?)
+    read_release(&capped::read(machine.root.at(chosen_file(machine.config)), capped::SHORT).ok()?)
 }
 
 /// Makes `[kafka] home` a link to the release that an upgrade has chosen. `None` if there is nothing to do.

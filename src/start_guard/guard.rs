@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
+use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::model::{ExitCause, Moment, Priority, Role, Signature};
 
@@ -201,7 +202,7 @@ fn file(config: &Config) -> PathBuf {
 }
 
 fn stored(config: &Config) -> Known {
-    serde_json::from_slice(&fs::read(file(config)).unwrap_or_default()).unwrap_or_default()
+    serde_json::from_slice(&capped::read(file(config), capped::LONG).unwrap_or_default()).unwrap_or_default()
 }
 
 #[derive(Clone, Copy)]

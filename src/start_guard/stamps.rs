@@ -8,13 +8,14 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::machine::background::{Pending, Worker};
+use crate::machine::capped;
 use crate::machine::disks::stamp_of;
 
 const FILE: &str = "disk-stamps";
@@ -23,7 +24,7 @@ type Stamps = BTreeMap<PathBuf, u64>;
 
 /// The log directories of the last broker that ran, each with a time that its disk has certainly stored. Blocks.
 pub(crate) fn recorded(state_dir: &Path) -> Stamps {
-    serde_json::from_slice(&fs::read(state_dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
+    serde_json::from_slice(&capped::read(state_dir.join(FILE), capped::SHORT).unwrap_or_default()).unwrap_or_default()
 }
 
 /// Whether `directory` has an earlier time than `recorded`. A copy without the probe file proves nothing. Blocks.
@@ -92,6 +93,8 @@ fn overwrite(file: &Path, stamps: &Stamps) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::machine::disks::{PROBE, PROBE_FILE};
 

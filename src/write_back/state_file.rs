@@ -1,10 +1,7 @@
 //! A small file of JSON in `state_dir`. A missing or damaged one has the default content.
 //!
-//! Effects: reads and writes that file. All functions block.
+//! Effects: through `machine`, reads and writes that file. All functions block.
 
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
-
-use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
@@ -13,9 +10,10 @@ use serde::de::DeserializeOwned;
 
 use crate::logs::lock;
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::capped;
 
 pub(super) fn read<T: DeserializeOwned + Default>(file: &Path) -> T {
-    serde_json::from_slice(&fs::read(file).unwrap_or_default()).unwrap_or_default()
+    serde_json::from_slice(&capped::read(file, capped::LONG).unwrap_or_default()).unwrap_or_default()
 }
 
 /// Returns the new content, even if it could not be stored: no such file may keep the broker from running.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use crate::checks::start_facts::controller_log;
 use crate::client::kafka::quorum::{self, Controller};
+use crate::machine::capped;
 use crate::start_guard::copies::LogEnd;
 use crate::start_guard::segments;
 use kafka_node_core::recover::new_epoch::is_left_out;
@@ -85,7 +86,7 @@ fn file(config: &Config) -> PathBuf {
 }
 
 fn remembered(config: &Config) -> Option<LeftOut> {
-    serde_json::from_slice(&fs::read(file(config)).ok()?).ok()
+    serde_json::from_slice(&capped::read(file(config), capped::SHORT).ok()?).ok()
 }
 
 fn find(config: &Config, role: Role) -> Option<LeftOut> {

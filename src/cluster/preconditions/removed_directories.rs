@@ -21,6 +21,7 @@ use crate::client::zookeeper::znode::read_all;
 use crate::config::{ClusterKind, Config, METADATA_DIR, OFFLINE};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::{block_on, spawn};
+use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::machine::host::uptime;
 use crate::model::Role;
@@ -115,7 +116,8 @@ pub fn others_are_in_sync(config: &Config, ask: Ask) -> bool {
 }
 
 fn reported(state_dir: &Path) -> Vec<PathBuf> {
-    serde_json::from_slice(&fs::read(state_dir.join(REPORTED)).unwrap_or_default()).unwrap_or_default()
+    serde_json::from_slice(&capped::read(state_dir.join(REPORTED), capped::SHORT).unwrap_or_default())
+        .unwrap_or_default()
 }
 
 fn online(last: &[PathBuf]) -> Vec<PathBuf> {

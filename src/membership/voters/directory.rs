@@ -11,6 +11,7 @@ use crate::checks::start_facts::METADATA_LOG;
 use crate::config::Config;
 use crate::jvm::files::{PLAIN_MODE, make_directory, random, write_identity};
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::capped;
 use crate::model::{DirectoryId, Role};
 use crate::plan::records::{FIRST_SNAPSHOT, Voter, first_snapshot};
 use crate::plan::{Plan, properties};
@@ -20,7 +21,7 @@ const KEY: &str = "directory.id";
 
 /// The id of this node's directory; `None` if it has none yet. Blocks.
 pub(crate) fn read(config: &Config) -> Option<DirectoryId> {
-    let meta = properties::parse(&fs::read(config.controller.data_dir.join(META)).ok()?);
+    let meta = properties::parse(&capped::read(config.controller.data_dir.join(META), capped::SHORT).ok()?);
     DirectoryId::parse(&meta.iter().rfind(|(key, _)| key == KEY)?.1)
 }
 
@@ -38,7 +39,8 @@ pub(crate) fn format_as(plan: &Plan, id: DirectoryId) -> Result<DirectoryId, Str
     identify(plan)?;
     let path = plan.config.controller.data_dir.join(META);
     let append = |text: Vec<u8>| [text.trim_ascii_end(), format!("\n{KEY}={id}\n").as_bytes()].concat();
-    let written = fs::read(&path).and_then(|text| write_whole(&path, &append(text), PLAIN_MODE, Durability::PowerCut));
+    let written = capped::read(&path, capped::SHORT)
+        .and_then(|text| write_whole(&path, &append(text), PLAIN_MODE, Durability::PowerCut));
     written.map(|()| id).map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 

@@ -7,7 +7,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -22,6 +22,7 @@ use nix::unistd::{Pid, geteuid};
 
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::machine::node_lock::{TAKEOVER_RECORD, remove_file};
 use crate::machine::proc::is_running;
@@ -168,7 +169,7 @@ pub fn write_record(state_dir: &Path, old: &[OldService]) -> Result<(), String> 
 pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
     let path = state_dir.join(TAKEOVER_RECORD);
     let describe = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
-    let mut file = match File::options().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path) {
+    let file = match File::options().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         file => file.map_err(describe)?,
     };
@@ -179,8 +180,7 @@ pub fn read_record(state_dir: &Path) -> Result<Vec<OldService>, String> {
             "{path} was not written by kafka-node takeover: its owner is uid {owner}, and its mode is {mode:o}. takeover --back runs the commands in this file as root: if you trust them, chown root and chmod 600 the file"
         ));
     }
-    let mut text = Vec::new();
-    file.read_to_end(&mut text).map_err(describe)?;
+    let text = capped::read_opened(&file, capped::LONG).map_err(describe)?;
     serde_json::from_slice(&text).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 

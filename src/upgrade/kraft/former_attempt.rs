@@ -16,6 +16,7 @@ use crate::checks::is_blank;
 use crate::checks::start_facts::METADATA_LOG;
 use crate::config::Config;
 use crate::jvm::running_roles;
+use crate::machine::capped;
 use crate::machine::clock::unix_millis;
 use crate::model::Role;
 use crate::plan::features;
@@ -39,7 +40,7 @@ pub fn move_aside(config: &Config, cluster: &str) -> io::Result<()> {
     let (data, directory) = (&config.controller.data_dir, config.paths.state_dir.join(Role::Controller.as_str()));
     let copy = directory.join(META);
     for file in [&data.join(META), &copy] {
-        let meta = match fs::read(file) {
+        let meta = match capped::read(file, capped::SHORT) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             meta => meta?,
         };
