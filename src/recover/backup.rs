@@ -41,6 +41,9 @@ const LARGEST_SETTINGS: u64 = 16 * MIB;
 /// The metadata is read into memory. That of a million partitions has a tenth of this.
 const LARGEST_METADATA: u64 = 2048 * MIB;
 
+/// Of the entries of tar that hold the long name or the attributes of the next file. A path has at most 4 kB.
+const LONGEST_NAME: u64 = MIB;
+
 /// The first file of a backup. New fields must be optional.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
@@ -220,9 +223,23 @@ fn read_settings(path: &Path) -> io::Result<(Header, Vec<u8>)> {
     Ok((header, bytes))
 }
 
-/// Reads only the beginning of a backup. Blocks.
+/// Opens a backup. `tar` reads a long name into memory whatever its size, so the headers are checked first. Other
+/// damage is left to the caller, who meets it too.
+fn open(path: &Path) -> io::Result<Archive<File>> {
+    let mut headers = Archive::new(File::open(path)?);
+    for entry in headers.entries_with_seek()?.raw(true).map_while(Result::ok) {
+        let kind = entry.header().entry_type();
+        let is_name = kind.is_gnu_longname() || kind.is_gnu_longlink() || kind.is_pax_local_extensions();
+        if is_name && entry.size() > LONGEST_NAME {
+            return Err(io::Error::other(format!("it has a file name of more than {}", size(LONGEST_NAME))));
+        }
+    }
+    File::open(path).map(Archive::new)
+}
+
+/// Reads only the headers and the first file of a backup. Blocks.
 pub(crate) fn manifest_of(path: &Path) -> Result<Manifest, String> {
-    let mut archive = Archive::new(File::open(path).map_err(|error| format!("{}: {error}", path.display()))?);
+    let mut archive = open(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let mut first = || {
         let entry = archive.entries().ok()?.next()?.ok().filter(|entry| *entry.path_bytes() == *MANIFEST.as_bytes())?;
         serde_json::from_reader::<_, serde_json::Value>(BufReader::new(entry.take(MIB))).ok()
@@ -238,7 +255,7 @@ pub(crate) fn manifest_of(path: &Path) -> Result<Manifest, String> {
 /// The partitions that a backup lists, or why it lists none. Blocks.
 pub(crate) fn disks_of(path: &Path) -> Result<BrokerDisks, String> {
     let read = || -> io::Result<Result<BrokerDisks, String>> {
-        for entry in Archive::new(File::open(path)?).entries()? {
+        for entry in open(path)?.entries()? {
             let entry = entry?;
             if *entry.path_bytes() == *DISKS.as_bytes() {
                 return Ok(serde_json::from_reader(BufReader::new(entry.take(LARGEST_METADATA)))?);
@@ -252,7 +269,7 @@ pub(crate) fn disks_of(path: &Path) -> Result<BrokerDisks, String> {
 /// The files with the metadata in a backup. Blocks.
 pub(crate) fn metadata_of(path: &Path) -> Result<Files, String> {
     let read = || -> io::Result<Files> {
-        let mut archive = Archive::new(File::open(path)?);
+        let mut archive = open(path)?;
         let mut files = Files::new();
         let mut total = 0u64;
         for entry in archive.entries()? {
@@ -324,5 +341,21 @@ mod tests {
         }
         let later = packed(&Manifest { version: 2, ..manifest(None) });
         assert!(manifest_of(with(&later)).is_err_and(|it| it.contains("later kafka-node")));
+    }
+
+    #[test]
+    fn a_huge_name_is_refused_by_its_header() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for kind in [tar::EntryType::GNULongName, tar::EntryType::GNULongLink, tar::EntryType::XHeader] {
+            let mut header = Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_size(3072 * MIB);
+            header.set_cksum();
+            fs::write(&file, header.as_bytes()).expect("written");
+            let path = file.path();
+            for error in [manifest_of(path).err(), disks_of(path).err(), metadata_of(path).err()] {
+                assert!(error.as_ref().is_some_and(|it| it.contains("a file name of more than 1 MB")), "{error:?}");
+            }
+        }
     }
 }
