@@ -18,7 +18,7 @@ use crate::plan::{HostFacts, Plan, make};
 pub(crate) fn renewed(plan: &Arc<Plan>, role: Role) -> Result<Arc<Plan>, Gone> {
     let root = HostRoot::machine();
     let planned = &plan.facts;
-    let kafka = choose_jars(&planned.kafka, role, host::still_has, || {
+    let kafka = choose_jars(&planned.kafka, role, host::versions_in, || {
         // In a plan, the directory that an upgrade has chosen has replaced `[kafka] home`.
         let written = planned.kafka.home.as_ref().and_then(|_| plan.config.origin.config().ok());
         let config = written.as_ref().unwrap_or(&plan.config);

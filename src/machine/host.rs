@@ -258,15 +258,22 @@ pub(crate) fn installed_now(config: &Config, chosen: Option<Release>) -> Result<
     installed(config, chosen.map(|chosen| or_replaced(config, chosen)))
 }
 
-/// Whether the directories of `jars` still have that release. Only a missing file is proof that they do not.
-pub(crate) fn still_has(jars: &Jars) -> bool {
+/// The versions that the directories of `jars` have now. One that cannot be read counts as unchanged: only a missing
+/// file is proof.
+pub(crate) fn versions_in(jars: &Jars) -> Vec<String> {
     let version_of = if jars.is_zookeeper { zookeeper_jar } else { kafka_jar };
-    let is_release = |entry: fs::DirEntry| entry.file_name().to_str().and_then(version_of) == Some(&jars.version);
-    let has_release = |directory: &PathBuf| match fs::read_dir(directory) {
-        Ok(entries) => entries.flatten().any(is_release),
-        Err(error) => ![ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()),
-    };
-    jars.directories.iter().any(has_release)
+    let version = |entry: fs::DirEntry| entry.file_name().to_str().and_then(version_of).map(str::to_owned);
+    let mut versions: Vec<String> = Vec::new();
+    for directory in &jars.directories {
+        match fs::read_dir(directory) {
+            Ok(entries) => versions.extend(entries.flatten().filter_map(version)),
+            Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => {}
+            Err(_) => versions.push(jars.version.clone()),
+        }
+    }
+    versions.sort();
+    versions.dedup();
+    versions
 }
 
 /// Finds the releases in the configured homes. Fails if the services of this node could not run from them. `chosen`
@@ -376,7 +383,7 @@ fn starts_with_digit(text: &str) -> bool {
 
 /// Jars with sources, documentation or tests have a classifier after the version.
 fn is_release(version: &str) -> bool {
-    let classifiers = ["-sources", "-javadoc", "-scaladoc", "-test", "-tests", "-test-sources"];
+    let classifiers = ["-sources", "-javadoc", "-scaladoc", "-test", "-tests", "-test-sources", "-test-fixtures"];
     starts_with_digit(version) && !classifiers.iter().any(|classifier| version.ends_with(classifier))
 }
 
@@ -443,6 +450,18 @@ mod tests {
         let jars = names(&["kafka_2.13-2.6.0.jar", "kafka_2.12-2.8.1.jar"]);
         let expected = Err("contains jars of several versions (2.6.0, 2.8.1): remove all but one version".to_string());
         assert_eq!(one_version(&jars, kafka_jar), expected);
+    }
+
+    #[test]
+    fn a_jar_that_only_resembles_a_release_is_no_version_of_its_directory() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let classified = ["sources", "javadoc", "test", "test-fixtures"].map(|it| format!("kafka_2.13-4.4.0-{it}.jar"));
+        let others = ["kafka.jar", "kafka-clients-4.4.0.jar", "kafka_2.13-4.4.0.jar.asc", "kafka_2.13-7.9.1-ccs.jar"];
+        for name in classified.iter().map(String::as_str).chain(others) {
+            fs::write(dir.path().join(name), "").expect("written");
+        }
+        let directories = vec![dir.path().to_owned(), dir.path().join("absent")];
+        assert_eq!(versions_in(&Jars { is_zookeeper: false, version: String::new(), directories }), ["7.9.1-ccs"]);
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub enum Gone {
     Jars { planned: Jars, reason: String },
     #[error("{planned} is gone, and {found} is another release")]
     Release { planned: Jars, found: Jars },
+    #[error("the jars of {planned} are mixed with those of {}", .others.join(", "))]
+    Mixed { planned: Jars, others: Vec<String> },
 }
 
 impl Gone {
@@ -32,6 +34,10 @@ impl Gone {
             Gone::Release { planned, found } => format!(
                 "put {} back; or, to run {} from the next start on: systemctl reload kafka-node",
                 planned.version, found.version
+            ),
+            Gone::Mixed { planned, .. } => format!(
+                "leave only the jars that came with {} there, and your plugins; to change the release afterwards: kafka-node upgrade",
+                planned.version
             ),
         }
     }
@@ -57,9 +63,14 @@ impl Jars {
         Jars { is_zookeeper: role == Role::ZooKeeper, version, directories: directories.clone() }
     }
 
-    /// Whether a JVM may change to `found` without an operator's word. The patches of a line read the same data.
+    /// The patches of a line read the same data.
+    fn is_of_line(&self, version: &str) -> bool {
+        Version::of(&self.version).line() == Version::of(version).line()
+    }
+
+    /// Whether a JVM may change to `found` without an operator's word.
     fn may_become(&self, found: &Jars) -> bool {
-        let is_patch = Version::of(&self.version).line() == Version::of(&found.version).line();
+        let is_patch = self.is_of_line(&found.version);
         // A package manager patches a vendor's Kafka in place, and sites patch the ZooKeeper jar within a Kafka.
         let is_usual_patch = is_patch && (self.directories == found.directories || self.is_zookeeper);
         self.version == found.version || is_usual_patch
@@ -87,17 +98,20 @@ pub fn choose_java(
     }
 }
 
-/// The jars for the next start of the JVM with `role`. `exist` tells whether a release is still in its directories, and
-/// `search` returns the jars that a new supervisor would choose.
+/// The jars for the next start of the JVM with `role`. `versions_in` returns the versions that their directories have
+/// now, and `search` returns the jars that a new supervisor would choose.
 pub fn choose_jars(
     install: &KafkaInstall,
     role: Role,
-    exist: impl FnOnce(&Jars) -> bool,
+    versions_in: impl FnOnce(&Jars) -> Vec<String>,
     search: impl FnOnce() -> Result<KafkaInstall, String>,
 ) -> Result<KafkaInstall, Gone> {
     let planned = Jars::of(install, role);
-    if exist(&planned) {
-        return Ok(install.clone());
+    let versions = versions_in(&planned);
+    if versions.contains(&planned.version) {
+        // Java takes each class from the jar that it happens to list first, so the other release might get the data.
+        let others = Vec::from_iter(versions.into_iter().filter(|version| !planned.is_of_line(version)));
+        return if others.is_empty() { Ok(install.clone()) } else { Err(Gone::Mixed { planned, others }) };
     }
     match search() {
         // The protocol is a fact of the cluster, which `inter_broker` renews.
@@ -154,7 +168,8 @@ mod tests {
             (Role::ZooKeeper, Some(install("/new", "2.8.2", "3.5.9")), false, Some("/new")),
             (Role::ZooKeeper, Some(install("/new", "3.9.1", "3.8.4")), false, None),
         ] {
-            let chosen = choose_jars(&planned, role, |_| has_planned, || found.clone().ok_or_else(String::new));
+            let versions_in = |jars: &Jars| Vec::from_iter(has_planned.then(|| jars.version.clone()));
+            let chosen = choose_jars(&planned, role, versions_in, || found.clone().ok_or_else(String::new));
             let expected = expected.map(|directory| vec![PathBuf::from(directory)]);
             assert_eq!(chosen.ok().map(|it| it.jars), expected, "{role} {found:?} {has_planned}");
         }
@@ -166,7 +181,25 @@ mod tests {
             bridge: Some(Box::new(install("/bridge", bridge, "3.8.4"))),
             ..install("/old", "2.6.0", "3.5.8")
         };
-        let chosen = |role| choose_jars(&bridged("3.9.1"), role, |_| false, || Ok(bridged("4.0.0"))).is_ok();
+        let chosen = |role| choose_jars(&bridged("3.9.1"), role, |_| Vec::new(), || Ok(bridged("4.0.0"))).is_ok();
         assert_eq!([chosen(Role::Kafka), chosen(Role::Controller)], [true, false]);
+    }
+
+    #[test]
+    fn only_a_jar_of_another_line_beside_the_planned_one_holds_a_start() {
+        for (version, beside, is_held) in [
+            ("3.9.1", "4.4.0", true),
+            ("3.9.1", "3.8.1", true),
+            ("3.9.1", "3.9.2", false),
+            ("3.9.1", "3.9.1-patched", false),
+            ("7.6.0-ccs", "7.6.1-ccs", false),
+            ("7.6.0-ccs", "7.9.1-ccs", true),
+        ] {
+            let planned = install("/old", version, "3.8.4");
+            let versions_in = |_: &Jars| vec![version.to_owned(), beside.to_owned()];
+            let chosen = choose_jars(&planned, Role::Kafka, versions_in, || Err(String::new()));
+            let mixed = Gone::Mixed { planned: Jars::of(&planned, Role::Kafka), others: vec![beside.to_owned()] };
+            assert_eq!(chosen.err(), is_held.then_some(mixed), "{version} {beside}");
+        }
     }
 }

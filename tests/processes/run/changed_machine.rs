@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use crate::node::{EMPTY_JAR, Node, is_running, kill, until};
 
+use super::access::kraft_node;
+
 fn is_ready(status: &Value) -> bool {
     status["node"]["ready"] == true
 }
@@ -138,6 +140,44 @@ fn a_crash_is_no_upgrade_and_the_reload_is_named() {
     assert_eq!(node.cli(&["check", "--reload"]).2, 0);
     kill(node.pid(), "HUP");
     assert!(next_jvm(&node, jvm).contains("second/libs/*"));
+}
+
+#[test]
+fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it_is_removed() {
+    let (node, jvm) = linked(128);
+    let jar = |name: &str| node.path("first/libs").join(name);
+    for name in ["zookeeper-3.8.4-tests.jar", "zookeeper-3.8.4-sources.jar", "zookeeper-jute-3.8.4.jar"] {
+        fs::write(jar(name), EMPTY_JAR).expect("made");
+    }
+    kill(jvm, "KILL");
+    next_jvm(&node, jvm);
+    let jvm = node.jvm(&node.status());
+
+    fs::write(jar("zookeeper-3.8.4.jar"), EMPTY_JAR).expect("made");
+    warning(&node, "first/libs are mixed with those of 3.8.4");
+    kill(jvm, "KILL");
+    let held = node.status_with("held", |status| status["waiting_for"][0]["code"] == "programs-gone");
+    assert!(held["waiting_for"].to_string().contains("help: leave only the jars that came with 3.5.8"), "{held}");
+    fs::remove_file(jar("zookeeper-3.8.4.jar")).expect("removed");
+    next_jvm(&node, jvm);
+    no_warning(&node);
+}
+
+#[test]
+fn a_broker_does_not_start_from_the_jars_of_two_releases() {
+    let mut node = kraft_node(243, "['kafka', 'controller']", "combined = true");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node.run();
+    let pid = |status: &Value| status["services"]["kafka"]["pid"].as_i64().and_then(|pid| i32::try_from(pid).ok());
+    let jvm = pid(&node.status_with("started", |status| pid(status).is_some())).expect("a pid");
+    let other = node.path("kafka/libs/kafka_2.13-3.9.1.jar");
+    fs::write(&other, EMPTY_JAR).expect("made");
+    warning(&node, "kafka/libs are mixed with those of 3.9.1");
+    kill(jvm, "KILL");
+    let is_held = |status: &Value| status["waiting_for"].to_string().contains("\"programs-gone\"");
+    node.status_with("held", |status| is_held(status) && pid(status).is_none());
+    fs::remove_file(other).expect("removed");
+    node.status_with("no longer held", |status| !is_held(status));
 }
 
 #[test]
