@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::config::Config;
 use crate::model::{
-    Automatic, Moment, Notice, Rng, Role, ServiceState, SharedOutcome, SharedState, Shortage, Switches,
+    Automatic, Code, Moment, Notice, Rng, Role, ServiceState, SharedOutcome, SharedState, Shortage, Switches,
 };
 use crate::space::reminders::Reminders;
 use crate::supervisor::{Action, Event, FoundRuns, Policy, Probe, Supervisor};
@@ -277,6 +277,10 @@ impl Node {
     }
 
     fn remind_of_shortages(&mut self, now: Moment) {
+        // That warning ends with its JVM, but only a start that succeeds shows that its cause has gone.
+        if self.supervisor.services().iter().any(|it| !matches!(it.state, ServiceState::Ready | ServiceState::Down)) {
+            self.reminders.prolong(now, &Code::RestartFails);
+        }
         for (priority, text) in self.reminders.lines(now, &self.shortages(now)) {
             self.outputs.push_back(Output::Announce(priority, text));
         }

@@ -23,6 +23,13 @@ struct Reminder {
 }
 
 impl Reminders {
+    /// Keeps a shortage that was named from ending, while nothing can tell whether it is over.
+    pub fn prolong(&mut self, now: Moment, code: &Code) {
+        if let Some(reminder) = self.0.get_mut(code) {
+            reminder.seen = now;
+        }
+    }
+
     pub fn lines(&mut self, now: Moment, shortages: &[Shortage]) -> Vec<(Priority, String)> {
         for Shortage { code, .. } in shortages {
             self.0.entry(code.clone()).or_insert(Reminder { seen: now, due: now, pause: FIRST }).seen = now;
@@ -55,5 +62,15 @@ mod tests {
             !reminders.lines(Moment::from_origin(Duration::from_secs(*second)), present.as_slice()).is_empty()
         });
         assert_eq!(Vec::from_iter(logged), [0, 10, 70, 430, 2590, 6190, 7010]);
+    }
+
+    #[test]
+    fn a_prolonged_shortage_is_neither_repeated_nor_ended() {
+        let at = |second| Moment::from_origin(Duration::from_secs(second));
+        let mut reminders = Reminders::default();
+        assert_eq!(reminders.lines(at(0), &[Shortage::new(Code::RestartFails, "b", "c")]).len(), 1);
+        reminders.prolong(at(60), &Code::RestartFails);
+        assert!(reminders.lines(at(60), &[]).is_empty());
+        assert_eq!(reminders.lines(at(80), &[]), [(Priority::Info, "restart-fails: no longer applies".to_owned())]);
     }
 }
