@@ -13,11 +13,18 @@ const OTHER_FILES: &str = "find them with du -x, and move or delete them, but no
                            or the quorum; kafka-node disks shows Kafka's share";
 const RESCUE: &str = "if Kafka does not start, run kafka-node disks rescue on each node whose disk is full";
 
-/// `needed_by` is what would stop without the disk. `has_demand`: the producers would fill it without the brake.
-pub(super) fn of_disk(disk: &Disk, needed_by: Option<&str>, has_demand: bool, is_broker_ready: bool) -> Vec<Shortage> {
+/// `needed_by` is what would stop without the disk. `has_demand`: the producers would fill it without the brake. `leak`
+/// is what they write in spite of it.
+pub(super) fn of_disk(
+    disk: &Disk,
+    needed_by: Option<&str>,
+    has_demand: bool,
+    leak: Option<f64>,
+    is_broker_ready: bool,
+) -> Vec<Shortage> {
     let name = format!("the disk of {}", disk.name());
     let mut all = Vec::new();
-    let left = disk.bytes.time_left();
+    let left = disk.bytes.time_left().map(|left| leak.map_or(left, |leak| left_with(disk, leak)));
     if disk.is_nearly_full() || left.is_some() || (has_demand && needed_by.is_some() && disk.may_be_held()) {
         let code = if disk.is_nearly_full() { Code::DiskFull } else { Code::DiskFills };
         let end = left.filter(|left| left.as_secs() > 0).map(|left| format!(", and is full in about {}", about(left)));
@@ -83,7 +90,7 @@ pub(super) fn leaks(disk: &Disk, leak: f64, unheld: &[String]) -> Shortage {
         "the brake cannot hold the producers{topics}: they still write {}, which fills the disk of {} in about {}",
         per_second(leak as u64),
         disk.name(),
-        about(disk.lasts_at(leak))
+        about(left_with(disk, leak))
     );
     let remedy = match unheld {
         [] => "stop them, or make room; Kafka accepts one request on each new connection, and all of a client \
@@ -92,6 +99,11 @@ pub(super) fn leaks(disk: &Disk, leak: f64, unheld: &[String]) -> Shortage {
         _ => format!("stop them, or lower the quota of {}, which the brake has not lowered", unheld.join(", ")),
     };
     Shortage::new(Code::BrakeLeaks, text, remedy)
+}
+
+/// The one forecast of both sentences about a disk whose brake leaks: the earlier end.
+fn left_with(disk: &Disk, leak: f64) -> Duration {
+    disk.lasts_at(leak).min(disk.bytes.time_left().unwrap_or(Duration::MAX))
 }
 
 /// The end of the sentence, and the remedy.
@@ -116,5 +128,24 @@ fn about(left: Duration) -> String {
         0..120 => Span(left).to_string(),
         seconds @ 120..7200 => format!("{} minutes", seconds / 60),
         seconds => format!("{} hours", seconds / 3600),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{GIB, MIB, Moment};
+    use crate::space::disk::Sample;
+
+    #[test]
+    fn the_disk_and_the_leak_have_the_same_forecast() {
+        let mut disk = Disk::new();
+        for second in (0..600).step_by(4) {
+            let sample = Sample { size: 100 * GIB, free: 2 * GIB - second * MIB, ..Sample::default() };
+            disk.add(Moment::from_origin(Duration::from_secs(second)), sample, true);
+        }
+        let leak = disk.room() / 150.0;
+        let both = [of_disk(&disk, None, true, Some(leak), true).remove(0), leaks(&disk, leak, &[])];
+        assert!(both.iter().all(|it| it.text.contains("in about 2 minutes")), "{both:?}");
     }
 }

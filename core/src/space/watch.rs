@@ -408,7 +408,8 @@ impl Watch {
         let mut shortages = Vec::from_iter(quota.map(warnings::brake_on));
         for watched @ Watched { disk, demand, needed_by, .. } in &self.disks {
             let is_ready = self.circumstances.is_broker_ready;
-            shortages.extend(warnings::of_disk(disk, needed_by.as_deref(), demand.is_some(), is_ready));
+            let leak = demand.as_ref().and_then(|demand| demand.leak(now, disk));
+            shortages.extend(warnings::of_disk(disk, needed_by.as_deref(), demand.is_some(), leak, is_ready));
             if is_ready
                 && self.lacks_sizes
                 && quota.is_none()
@@ -424,7 +425,7 @@ impl Watch {
                 && quota.is_none_or(|it| it > demand.rate)
             {
                 shortages.push(warnings::failed(disk, failure));
-            } else if let Some(leak) = demand.leak(now, disk) {
+            } else if let Some(leak) = leak {
                 shortages.push(warnings::leaks(disk, leak, &self.quotas.unheld));
             }
         }
