@@ -72,7 +72,12 @@ impl WriteBack {
 impl Node {
     /// `None` while no broker runs. Linux writes a file back after `of_linux`.
     pub fn write_back_figures(&mut self, now: Moment, of_linux: Duration) -> Option<WriteBackFigures> {
-        Some(self.write_back.risk.figures(now, self.write_back.mode?, of_linux))
+        let mode = self.write_back.mode?;
+        let mut figures = self.write_back.risk.figures(now, mode, of_linux);
+        if mode == Mode::Off && self.storage.mode != Mode::Off {
+            figures.reason = "the action write-back only reports; kafka-node actions shows why".to_owned();
+        }
+        Some(figures)
     }
 
     pub(super) fn write_back_mode(&self) -> Mode {

@@ -108,6 +108,16 @@ fn damaged_files_and_a_failing_disk_stop_neither_the_node_nor_the_switch() {
 }
 
 #[test]
+fn a_write_back_that_only_reports_does_not_blame_its_key() {
+    let mut node = super::access::kraft_node(246, "['kafka', 'controller']", "combined = true");
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    check(&node, &["actions", "report", "write-back", "--because", "an import"], 0, "only report on this node");
+    node.run();
+    let status = node.status_with("a broker", |status| status["figures"]["write_back"].is_object());
+    assert!(status["figures"]["write_back"]["reason"].to_string().contains("write-back only reports"), "{status}");
+}
+
+#[test]
 fn invalid_arguments_switch_nothing() {
     let node = Node::new(174, "");
     let long = "x".repeat(501);
