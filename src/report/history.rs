@@ -426,6 +426,7 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::GateWaits { kind: DownKind::Stop, .. } => ("stop", "waits"),
         Notice::WatchdogOff { .. } => ("health", "watchdog-off"),
         Notice::WatchdogOn => ("health", "watchdog-on"),
+        Notice::ReportExpired { .. } => ("health", "report-expired"),
         Notice::BudgetExhausted { .. } => ("health", "budget-exhausted"),
         Notice::DiskStalled { .. } => ("health", "disk-stalled"),
         Notice::DiskRecovered { .. } => ("health", "disk-recovered"),

@@ -219,6 +219,8 @@ pub enum Notice {
     WatchdogOff { off: WatchdogOff },
     #[error("the watchdog is on again")]
     WatchdogOn,
+    #[error("the time of kafka-node actions report --for is over for: {}", .actions.join(", "))]
+    ReportExpired { actions: Vec<String> },
     #[error("{}", WaitReason::BudgetExhausted { action: *action, times: *times, period: *period, left: *left })]
     BudgetExhausted { action: Intervention, times: u32, period: Duration, left: Duration },
     #[error("{role}: {}", WaitReason::DiskStalled { path: path.clone(), since: *since })]
@@ -368,7 +370,7 @@ impl Notice {
                 (Error, Some(*role), EventId::FORMER_SETTINGS)
             }
             Notice::WatchdogOff { .. } => (Warning, None, EventId::WATCHDOG),
-            Notice::WatchdogOn => (Info, None, EventId::WATCHDOG),
+            Notice::WatchdogOn | Notice::ReportExpired { .. } => (Info, None, EventId::WATCHDOG),
             Notice::BudgetExhausted { .. } => (Error, None, EventId::BUDGET_EXHAUSTED),
             Notice::DiskStalled { role, .. } => (Error, Some(*role), EventId::DISK_STALLED),
             Notice::DiskRecovered { role, .. } => (Info, Some(*role), EventId::DISK_RECOVERED),

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::model::{
-    Automatic, Modes, Moment, OffScope, SharedState, SwitchChange, Switches, WatchdogOff, date_and_time, since_1970,
+    Automatic, Modes, Moment, Notice, OffScope, SharedState, SwitchChange, Switches, WatchdogOff, date_and_time,
+    since_1970,
 };
-use crate::supervisor::Event;
+use crate::supervisor::{Action, Event};
 
 use super::messages::{Now, Output};
 use super::wiring::Node;
@@ -86,6 +87,12 @@ impl Node {
             switches.current.expire(&wall_clock(now));
         }
         if switches.current != switches.saved {
+            // A clock that jumps ahead ends a switch early, and only this entry shows that.
+            let expired = switches.saved.of_actions().filter(|it| it.off.has_expired(&wall_clock(now)));
+            let actions = Vec::from_iter(expired.map(|it| it.action.clone()));
+            if !actions.is_empty() {
+                self.outputs.push_back(Output::Action(Action::Announce(Notice::ReportExpired { actions })));
+            }
             switches.saved.clone_from(&switches.current);
             self.outputs.push_back(Output::SaveSwitches(Box::new(switches.current.clone())));
         }

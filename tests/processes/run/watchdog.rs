@@ -156,6 +156,7 @@ fn single_actions_report_by_the_file_and_by_a_command_and_the_history_has_the_or
     check(&node, &["actions", "report", "brake", "--for", "1s", "--because", "an import"], 0, "--cluster switches all");
     node.status_with("the end of the switch", |status| mode(status, "brake") == "acts");
     node.status_with("the order in the history", |_| node.cli(&["history"]).0.contains(": an import"));
+    node.status_with("its end in the history", |_| node.cli(&["history"]).0.contains("is over for: brake"));
 
     let file = node.path("kafka-node.toml");
     let text = fs::read_to_string(&file).expect("the configuration");
