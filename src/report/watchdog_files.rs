@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::documents::json;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::node_lock::remove_file;
-use crate::model::{Intervention, OffScope, SwitchChange, Switches, WatchdogOff, since_1970};
+use crate::model::{ActionOff, Automatic, Intervention, OffScope, SwitchChange, Switches, WatchdogOff, since_1970};
 
 /// This file exists only while a switch is off.
 const SWITCHES: &str = "watchdog-off";
@@ -62,12 +62,16 @@ impl Interventions {
     }
 }
 
-/// The stored switches. A damaged file means that some switch was off, so the watchdog stays off with that reason.
+/// The stored switches. A damaged file means that some switch was off, so the watchdog stays off, and the actions
+/// of `actions report all` only report, with that reason.
 pub fn read_switches(state_dir: &Path, now: &str) -> Switches {
     read(&state_dir.join(SWITCHES)).unwrap_or_else(|because| {
         let (mut switches, by) = (Switches::default(), "kafka-node".to_owned());
-        let because = format!("{because}; to repair it: {}", OffScope::Node.remedy());
+        let because = format!("{because}; to repair it: {}; kafka-node actions act all", OffScope::Node.remedy());
         let off = WatchdogOff { by, because, since: now.to_owned(), until: None, scope: OffScope::Node };
+        let actions = Automatic::ALL.into_iter().filter(|it| it.follows_default());
+        let reports = actions.map(|it| ActionOff { action: it.describe().name.to_owned(), off: off.clone() });
+        switches.apply(SwitchChange::Report(reports.collect()));
         switches.apply(SwitchChange::NodeOff(off));
         switches
     })
@@ -146,5 +150,14 @@ mod tests {
         write_interventions(dir.path(), &done).expect("written");
         let ages = read_interventions(dir.path()).expect("read").ages("2026-01-01T00:10:00Z");
         assert_eq!(ages, [(Intervention::Fence, Duration::from_secs(600)), (restart, Duration::ZERO)]);
+    }
+
+    #[test]
+    fn with_a_damaged_file_no_reboot_and_no_last_step_happens_but_stops_are_held() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join(SWITCHES), "{").expect("written");
+        let switches = read_switches(dir.path(), "2026-01-01T00:00:00Z");
+        let actions = [Automatic::OrderedReboot, Automatic::FinishUpgrade, Automatic::HoldStop];
+        assert_eq!(actions.map(|it| switches.why_only_reports(it).is_some()), [true, true, false]);
     }
 }
