@@ -6,7 +6,7 @@ use std::panic;
 use crate::model::{EventId, ExitCause, Notice, Priority};
 
 pub use super::log::Journal;
-use super::{Entry, events};
+use super::{Entry, events, readable};
 
 impl Journal {
     /// Logs a message of the runtime.
@@ -52,6 +52,8 @@ fn entry(notice: &Notice) -> Entry {
         if *cause != ExitCause::Stopped && !last_lines.is_empty() {
             text = format!("{text}\n  last log lines:\n  | {}", last_lines.join("\n  | "));
         }
+        // The cause may quote the JVM too.
+        text = readable(text.as_bytes());
     }
     Entry { run: notice.run(), event: Some(notice.event()), ..Entry::own(notice.severity(), text) }
 }
@@ -78,6 +80,15 @@ mod tests {
         assert_eq!((entry.origin, entry.priority), (Origin::KafkaNode, Priority::Warning));
         assert!(entry.text.contains("; help: look for the kernel's OOM killer"), "{}", entry.text);
         assert!(entry.text.ends_with("\n  last log lines:\n  | a\n  | b"), "{}", entry.text);
+    }
+
+    #[test]
+    fn the_last_lines_of_an_exit_have_no_control_characters() {
+        let (cause, last_lines) = (ExitCause::Signal(9), vec!["a\x1b[2J\r\0b".to_owned()]);
+        let lived = Duration::ZERO;
+        let text =
+            entry(&Notice::Exited { role: Role::Kafka, run: RunId(7), cause, lived, again_in: None, last_lines }).text;
+        assert!(text.contains("[2J") && !text.contains(['\x1b', '\r', '\0']), "{text:?}");
     }
 
     #[test]
