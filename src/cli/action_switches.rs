@@ -95,15 +95,15 @@ pub(super) fn switch(source: &SourceArgs, verb: &Verb) -> Exit {
         }
     };
     let exit = if *cluster {
-        with_running(source, |config| with_store(&config, async |store| in_cluster(&config, store, &change).await))
+        with_running(source, |config| {
+            with_store(&config, async |store| in_cluster(&config, store, &change, &done).await)
+        })
     } else {
-        on_node(&node, &change)
+        on_node(&node, &change, &done)
     };
     if exit != Exit::Yes {
         return exit;
     }
-    log_change(&done);
-    print(&done);
     match verb {
         Verb::Report { cluster: false, .. } => {
             for action in actions.iter().filter(|it| OF_CLUSTER.contains(it)) {
@@ -117,9 +117,10 @@ pub(super) fn switch(source: &SourceArgs, verb: &Verb) -> Exit {
     }
 }
 
-fn on_node(node: &LocalNode, change: &SwitchChange) -> Exit {
+fn on_node(node: &LocalNode, change: &SwitchChange, done: &str) -> Exit {
+    let former = node.stored_actions();
     match node.change(change).map(|report| report.unsaved) {
-        Ok(None) => Exit::Yes,
+        Ok(None) => conclude(change, former.as_deref(), done),
         Ok(Some(error)) => {
             fail(Exit::No, &format!("the change is in effect, but a reload, crash or reboot undoes it: {error}"))
         }
@@ -127,7 +128,7 @@ fn on_node(node: &LocalNode, change: &SwitchChange) -> Exit {
     }
 }
 
-async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Exit {
+async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange, done: &str) -> Exit {
     let help = "\n  help: repeat this command, or run it without --cluster on each node";
     if matches!(change, SwitchChange::Report(_)) {
         let online = match store.last_presences(REQUEST_TIMEOUT).await {
@@ -145,11 +146,34 @@ async fn in_cluster(config: &Config, store: &Store, change: &SwitchChange) -> Ex
         }
     }
     let known = read_switches(&config.paths.state_dir, &now());
-    if let Err(error) = store.switch_actions(change, &known, REQUEST_TIMEOUT).await {
-        return fail(Exit::Unavailable, &format!("{}{help}", error.describe("the switch was changed")));
-    }
+    let former = match store.switch_actions(change, &known, REQUEST_TIMEOUT).await {
+        Ok(former) => former,
+        Err(error) => return fail(Exit::Unavailable, &format!("{}{help}", error.describe("the switch was changed"))),
+    };
     // The other nodes read it within seconds, and so does this one if it misses the request.
     let _ = ask::read_documents(&config.paths.runtime_dir);
+    conclude(change, Some(&former), done)
+}
+
+/// Prints and records what is `done`. `former` are the switches that were in the same place, if they are known.
+fn conclude(change: &SwitchChange, former: Option<&[ActionOff]>, done: &str) -> Exit {
+    if let (SwitchChange::Act(names), Some(former)) = (change, former)
+        && !former.iter().any(|it| names.contains(&it.action))
+    {
+        print("nothing was changed: there is no such switch of kafka-node actions report to undo");
+        return Exit::Yes;
+    }
+    log_change(done);
+    print(done);
+    if let SwitchChange::Report(added) = change {
+        for ActionOff { action, off } in former.unwrap_or_default() {
+            let new_end = added.iter().find(|it| it.action == *action).and_then(|it| it.off.until.as_deref());
+            if new_end.is_some_and(|end| !off.has_expired(end)) {
+                let end = off.until.as_ref().map_or("without an end".to_owned(), |until| format!("until {until}"));
+                print(&format!("note: this shortens the switch of {action}, set by {} {end}: {}", off.by, off.because));
+            }
+        }
+    }
     Exit::Yes
 }
 
@@ -175,10 +199,14 @@ fn others(config: &Config, names: &[String], is_cluster: bool) -> Exit {
     reasons.sort();
     reasons.dedup();
     if reasons.is_empty() {
-        Exit::Yes
-    } else {
-        fail(Exit::No, &format!("still only reporting: {}", reasons.join("; ")))
+        return Exit::Yes;
     }
+    let mut in_file = Automatic::ALL.into_iter().filter_map(|it| config.why_only_reports(it));
+    let help = match in_file.any(|line| reasons.contains(&line)) {
+        true => "\n  help: change that in kafka-node.toml or its conf.d, and run: systemctl reload kafka-node",
+        false => "",
+    };
+    fail(Exit::No, &format!("still only reporting: {}{help}", reasons.join("; ")))
 }
 
 #[cfg(test)]

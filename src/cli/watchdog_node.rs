@@ -12,7 +12,7 @@ use crate::config;
 use crate::machine::background;
 use crate::machine::deadline::Deadline;
 use crate::machine::proc::tagged_state_dirs;
-use crate::model::{Priority, SwitchChange, Switches};
+use crate::model::{ActionOff, Priority, SwitchChange, Switches};
 use crate::report::ask::{self, ControlError, RefusalKind};
 use crate::report::watchdog::WatchdogReport;
 use crate::report::watchdog_files as files;
@@ -22,6 +22,8 @@ use super::{Exit, SourceArgs};
 
 /// How long the command waits for the disk of `state_dir`.
 const DISK_LIMIT: Duration = Duration::from_secs(5);
+/// The same for a read that only improves a message, and delays a change.
+const GLANCE_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) struct LocalNode {
     pub name: String,
@@ -73,6 +75,18 @@ impl LocalNode {
             Some(report) => Ok(report.watchdog),
             None => self.in_file(None).inspect(|_| not_running()),
         }
+    }
+
+    /// This node's own switches of single actions; `None` if their file cannot be read now.
+    pub(super) fn stored_actions(&self) -> Option<Vec<ActionOff>> {
+        let state_dir = self.state_dir.clone();
+        let work = background::spawn(move || {
+            files::check_access(&state_dir, false).ok()?;
+            let mut switches = files::read_switches(&state_dir, &now());
+            switches.expire(&now());
+            Some(switches.node_actions().to_vec())
+        });
+        work.wait(Deadline::after(GLANCE_LIMIT)).flatten()
     }
 
     pub(super) fn change(&self, change: &SwitchChange) -> Result<WatchdogReport, NodeError> {

@@ -144,6 +144,11 @@ impl Switches {
         action.follows_watchdog().then(|| off.to_string())
     }
 
+    /// Those of `actions report` without `--cluster`.
+    pub fn node_actions(&self) -> &[ActionOff] {
+        &self.node_actions
+    }
+
     pub(crate) fn of_actions(&self) -> impl Iterator<Item = &ActionOff> {
         self.node_actions.iter().chain(&self.cluster_actions)
     }

@@ -67,19 +67,20 @@ impl Store {
         set.await
     }
 
-    /// Changes the switches of single actions on all nodes, within `limit`.
+    /// Changes the switches of single actions on all nodes, within `limit`. Returns the former ones.
     pub(crate) async fn switch_actions(
         &self,
         change: &SwitchChange,
         known: &Switches,
         limit: Duration,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Vec<ActionOff>, StoreError> {
         let set = self.change(limit, WATCHDOG, |current| {
             let mut doc =
                 parse(&current.text).map_err(|why| StoreError::Invalid(WATCHDOG, why))?.completed(current, known);
             doc.actions.retain(|it| !it.off.has_expired(&wall_clock()));
+            let former = doc.actions.clone();
             change.apply_to(&mut doc.actions);
-            Ok((Some(json::render(&doc)), ()))
+            Ok((Some(json::render(&doc)), former))
         });
         set.await
     }

@@ -153,7 +153,9 @@ fn single_actions_report_by_the_file_and_by_a_command_and_the_history_has_the_or
     check(&node, &["actions", "report", "all", "--because", &"\"".repeat(500)], 0, "only report on this node");
     check(&node, &["actions", "act", "all"], 0, "act on this node");
     assert!(!node.path("state/watchdog-off").exists());
-    check(&node, &["actions", "report", "brake", "--for", "1s", "--because", "an import"], 0, "--cluster switches all");
+    check(&node, &["actions", "act", "brake"], 0, "nothing was changed");
+    check(&node, &["actions", "report", "brake", "--for", "1h", "--because", "a peak"], 0, "--cluster switches all");
+    check(&node, &["actions", "report", "brake", "--for", "1s", "--because", "an import"], 0, "shortens the switch");
     node.status_with("the end of the switch", |status| mode(status, "brake") == "acts");
     node.status_with("the order in the history", |_| node.cli(&["history"]).0.contains(": an import"));
     node.status_with("its end in the history", |_| node.cli(&["history"]).0.contains("is over for: brake"));
@@ -166,6 +168,7 @@ fn single_actions_report_by_the_file_and_by_a_command_and_the_history_has_the_or
     assert_eq!(["take-out", "restart-hung"].map(|name| mode(&reloaded, name)), ["reports", "acts"]);
     assert_eq!(node.jvm(&reloaded), node.jvm(&status));
     check(&node, &["actions", "act", "take-out"], 1, "still only reporting: [actions] take-out");
+    check(&node, &["actions", "act", "take-out"], 1, "help: change that in kafka-node.toml");
 
     kill(node.jvm(&status), "KILL");
     node.status_with("its record", |_| node.cli(&["actions", "--since", "1h"]).0.contains("restart-exited  acted"));
