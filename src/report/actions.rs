@@ -94,6 +94,8 @@ impl ActionReport {
         match (&self.last_acted, &self.last_reported) {
             (acted, Some(reported)) if acted.as_ref() < Some(reported) => format!("would have, {}", when(reported)),
             (Some(acted), _) => format!("acted {}", when(acted)),
+            // It syncs every few seconds, so the history has none of that.
+            (None, _) if self.action() == Some(Automatic::WriteBack) => "not recorded".to_owned(),
             (None, _) => String::new(),
         }
     }
@@ -151,6 +153,7 @@ mod tests {
         let of = |action: Automatic| &all[action as usize];
         assert_eq!(of(Automatic::TakeOut).because.as_deref(), Some("[actions] take-out = \"report\""));
         assert_eq!(of(Automatic::TakeOut).last(str::to_owned), "would have, 3");
+        assert_eq!(of(Automatic::WriteBack).last(str::to_owned), "not recorded");
         let actions = [Automatic::RestartHung, Automatic::TakeOut, Automatic::HoldStart];
         assert_eq!(actions.map(|it| of(it).budget_left), [Some(1), Some(2), None]);
         assert_eq!(actions.map(|it| of(it).mode_word()), ["acts", "reports", "always"]);
