@@ -148,10 +148,10 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
     }
     // For a rolling restart, the supervisor has already run the safety check and taken the lock.
     if is_for_roll {
-        return start_reboot(config);
+        return start_reboot(config, true);
     }
     match ask::reboot(&config.paths.runtime_dir) {
-        Ok(outcome) => print_verdict(config, outcome).map_or_else(|exit| exit, |()| start_reboot(config)),
+        Ok(outcome) => print_verdict(config, outcome).map_or_else(|exit| exit, |()| start_reboot(config, false)),
         Err(failure) => {
             print_remark(
                 Priority::Info,
@@ -162,21 +162,29 @@ fn reboot_if_allowed(config: &Config, args: &RebootArgs, window: &Window) -> Exi
     }
 }
 
-fn start_reboot(config: &Config) -> Exit {
-    exit_of(request_reboot(config))
+fn start_reboot(config: &Config, is_for_roll: bool) -> Exit {
+    exit_of(request_reboot(config, is_for_roll))
 }
 
 fn exit_of(requested: Result<(), RebootError>) -> Exit {
     requested.map_or_else(|error| fail(Exit::No, &error.to_string()), |()| Exit::Yes)
 }
 
-fn request_reboot(config: &Config) -> Result<(), RebootError> {
+fn request_reboot(config: &Config, is_for_roll: bool) -> Result<(), RebootError> {
     print_or_log(
         Priority::Info,
         "rebooting: systemd stops the services of this node cleanly first. Other nodes can reboot when this one is healthy again",
     );
-    note_in_history(&format!("{} has run kafka-node reboot", user_and_node(config)));
+    note_in_history(&history_text(&user_and_node(config), is_for_roll));
     reboot_machine(&config.paths.state_dir, &mut SystemPrograms(PROGRAM_LIMIT))
+}
+
+/// For a rolling restart a unit runs this command, and no person.
+fn history_text(user: &str, is_for_roll: bool) -> String {
+    match is_for_roll {
+        true => "the machine reboots for kafka-node roll reboot".to_owned(),
+        false => format!("{user} has run kafka-node reboot"),
+    }
 }
 
 /// Runs the safety check, takes the maintenance lock and runs the check again, as a supervisor does. If the machine
@@ -196,7 +204,7 @@ async fn reboot_without_supervisor(config: &Config, store: &Store) -> Exit {
         end = steps => end,
         signal = interrupted() => Err(fail(Exit::TryLater, &format!("no reboot: interrupted by {signal}"))),
     };
-    let requested = end.map(|()| request_reboot(config));
+    let requested = end.map(|()| request_reboot(config, false));
     let stays = matches!(requested, Err(_) | Ok(Err(RebootError::Stays(_))));
     let exit = requested.map_or_else(|exit| exit, exit_of);
     if stays && let Err(error) = permission.release().await {
@@ -285,5 +293,10 @@ mod tests {
         assert_eq!(exit(true, false, disabled, false), Some(Exit::Yes), "no reboot is needed");
         assert_eq!(exit(true, true, disabled, false), Some(Exit::No));
         assert_eq!(exit(true, true, &[], false), Some(Exit::TryLater));
+    }
+
+    #[test]
+    fn the_history_names_no_user_for_the_reboot_of_a_roll() {
+        assert_eq!([true, false].map(|is_for_roll| history_text("ada", is_for_roll).contains("ada")), [false, true]);
     }
 }
