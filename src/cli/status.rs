@@ -114,7 +114,7 @@ fn readiness(report: &StatusReport) -> Exit {
 pub(super) fn describe_control_error(error: &ControlError) -> String {
     let help = match error {
         ControlError::NotRunning { .. } => {
-            "\n  help: kafka-node does not run here, or runs with another [paths] runtime_dir; to check: systemctl status kafka-node"
+            "\n  help: kafka-node does not run here, fails to start, or runs with another [paths] runtime_dir; the state and its cause: systemctl status kafka-node"
         }
         ControlError::NoAnswer { .. } => {
             "\n  help: check the process: systemctl status kafka-node; if it is running, check whether the machine is overloaded"
