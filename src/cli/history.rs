@@ -1,20 +1,24 @@
 //! `kafka-node history`: prints past starts, exits, kills and stops. It reads files, so the supervisor need not run.
 //!
-//! Effects: through `report::history`, reads files; through `cluster_history`, asks the other nodes; stdout.
+//! Effects: through `report::history`, reads files; through `cluster_history`, asks the other nodes; the clock;
+//! stdout.
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use serde::Serialize;
 
 use crate::config::Config;
-use crate::model::Role;
+use crate::machine::clock::rfc3339_millis;
+use crate::model::{Priority, Role};
 use crate::report::history::{Entry, read};
 
 use super::Exit;
 use super::cluster_history::{NodeEntry, Unanswered, conclude, of_cluster, printable, timeline, unanswered};
-use super::common::{Row, fail, print, print_error, table, with_store};
+use super::common::{Row, fail, print, print_error, print_remark, table, with_store};
+use super::watchdog::duration;
 
 /// Entries that are printed by default: they fit a tall terminal.
 const DEFAULT_ENTRIES: usize = 40;
@@ -28,12 +32,15 @@ pub(super) struct HistoryArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Print the last N entries [default: 40; with --json all]
+    /// Print the last N entries [default: 40; with --json or --since all]
     #[arg(short = 'n', long, value_name = "N")]
     lines: Option<usize>,
     /// Print only this service: zookeeper, controller or kafka
     #[arg(long, value_name = "SERVICE", value_parser = service)]
     service: Option<Role>,
+    /// Print only the entries of this time, such as 2h or 30d
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    since: Option<Duration>,
 }
 
 fn service(text: &str) -> Result<Role, String> {
@@ -60,21 +67,36 @@ struct ClusterHistory<'a> {
 }
 
 impl HistoryArgs {
-    fn selects(&self, entry: &Entry) -> bool {
+    /// The time of `--since`, in the form of an entry's.
+    fn begin(&self) -> Option<String> {
+        self.since.map(|span| rfc3339_millis(SystemTime::now().checked_sub(span).unwrap_or(UNIX_EPOCH)))
+    }
+
+    fn selects(&self, entry: &Entry, begin: Option<&str>) -> bool {
         self.service.is_none_or(|role| entry.service.as_deref() == Some(role.as_str()))
+            && begin.is_none_or(|begin| entry.at.as_str() >= begin)
     }
 
     fn last_of<'a, T>(&self, entries: &'a [T]) -> &'a [T] {
-        let wanted = self.lines.unwrap_or(if self.json { usize::MAX } else { DEFAULT_ENTRIES });
+        let wanted = self.lines.unwrap_or(if self.json || self.since.is_some() { usize::MAX } else { DEFAULT_ENTRIES });
         &entries[entries.len().saturating_sub(wanted)..]
+    }
+
+    /// Names a cut that the operator has not asked for.
+    fn note_cut(&self, shown: usize, all: usize) {
+        if self.lines.is_none() && shown < all {
+            let text = format!("note: these are the last {shown} of {all} entries; for more, use -n N or --since TIME");
+            print_remark(Priority::Info, &text);
+        }
     }
 }
 
 pub(super) fn of_all(config: &Config, args: &HistoryArgs) -> Exit {
     with_store(config, async |store| {
         let answers = of_cluster(config, store, true).await;
-        let entries = timeline(&answers, |entry| args.selects(entry));
-        let entries = args.last_of(&entries);
+        let begin = args.begin();
+        let all = timeline(&answers, |entry| args.selects(entry, begin.as_deref()));
+        let entries = args.last_of(&all);
         if args.json {
             let output = ClusterHistory { history: entries, unanswered: unanswered(&answers) };
             print(&serde_json::to_string_pretty(&output).unwrap_or_default());
@@ -85,7 +107,9 @@ pub(super) fn of_all(config: &Config, args: &HistoryArgs) -> Exit {
             let head = ["AT (UTC)", "NODE", "KIND", "CAUSE", ""].map(str::to_owned).into();
             print(&table(&Vec::from_iter(std::iter::once(head).chain(entries.iter().map(row))), ""));
         }
-        conclude(&answers, entries.first().map(|it| it.entry.at.as_str()))
+        args.note_cut(entries.len(), all.len());
+        let first = entries.first().map(|it| it.entry.at.as_str());
+        conclude(&answers, if entries.len() < all.len() { first } else { begin.as_deref().or(first) })
     })
 }
 
@@ -110,7 +134,8 @@ pub(super) fn history(state_dir: &Path, args: &HistoryArgs) -> Exit {
         print_error(&problems);
     }
     let is_empty = stored.entries.is_empty();
-    stored.entries.retain(|entry| args.selects(entry));
+    let begin = args.begin();
+    stored.entries.retain(|entry| args.selects(entry, begin.as_deref()));
     stored.entries.retain(|entry| args.json || !entry.is_step());
     let entries = args.last_of(&stored.entries);
     let output = History { history: entries, not_understood: stored.not_understood };
@@ -120,6 +145,7 @@ pub(super) fn history(state_dir: &Path, args: &HistoryArgs) -> Exit {
         (false, false) if entries.is_empty() => "the history has no matching entries".to_owned(),
         (false, false) => table(&rows(entries), ""),
     });
+    args.note_cut(entries.len(), stored.entries.len());
     Exit::Yes
 }
 

@@ -203,6 +203,23 @@ fn the_history_needs_no_supervisor() {
 }
 
 #[test]
+fn the_history_says_that_it_is_cut_and_prints_all_entries_since_a_time() {
+    let dir = configured();
+    let entry =
+        |year: u32| format!("{{\"at\":\"{year}-01-01T00:00:00.000Z\",\"kind\":\"start\",\"text\":\"of {year}\"}}\n");
+    fs::create_dir(dir.path().join("state")).expect("made");
+    let text = format!("kafka-node history 1\n{}{}", entry(2001), entry(2999).repeat(50));
+    fs::write(dir.path().join("state/history"), text).expect("written");
+    let last = shown(dir.path(), &["history"]);
+    assert!(last.contains("note: these are the last 40 of 51 entries"), "{last}");
+    let since = shown(dir.path(), &["history", "--since", "30d"]);
+    assert!(
+        since.matches("of 2999").count() == 50 && !since.contains("of 2001") && !since.contains("note:"),
+        "{since}"
+    );
+}
+
+#[test]
 fn without_java_run_exits_with_78_and_check_with_1() {
     let dir = configured();
     insta::assert_snapshot!(check(dir.path(), &[&["run"], &["plan"]]));
