@@ -89,7 +89,8 @@ pub static METRICS: [Metric; 72] = [
         let hung = |it: &Tally| it.kind == "health" && it.cause != "passed";
         let count = |name: &str| {
             let all = report.figures.happened.iter().filter(|it| hung(it) && it.service == name);
-            all.map(|it| it.count as f64).sum()
+            // The sum of no floats is -0.0.
+            all.fold(0.0, |sum, it| sum + it.count as f64)
         };
         services(report).map(|(name, ..)| (service_label(name), count(name))).collect()
     }),

@@ -46,6 +46,7 @@ fn a_ready_node_says_so_to_everybody() {
     for line in [
         "kafka_node_ready 1.0",
         "kafka_node_state{state=\"ready\"} 1.0",
+        "kafka_node_hangs_total{service=\"zookeeper\"} 0.0",
         "kafka_node_service_up{service=\"zookeeper\"} 1.0",
         "kafka_node_events_total{kind=\"start\",service=\"zookeeper\",cause=\"\"} 1.0",
         "kafka_node_answer_seconds_bucket{le=\"+Inf\",service=\"zookeeper\"}",
