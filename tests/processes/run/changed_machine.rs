@@ -165,7 +165,7 @@ fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it
 
 #[test]
 fn a_broker_does_not_start_from_the_jars_of_two_releases() {
-    let mut node = kraft_node(243, "['kafka', 'controller']", "combined = true");
+    let mut node = kraft_node(177, "['kafka', 'controller']", "combined = true");
     fs::write(node.path("run/start-empty"), "").expect("written");
     node.run();
     let pid = |status: &Value| status["services"]["kafka"]["pid"].as_i64().and_then(|pid| i32::try_from(pid).ok());

@@ -109,7 +109,7 @@ fn damaged_files_and_a_failing_disk_stop_neither_the_node_nor_the_switch() {
 
 #[test]
 fn a_write_back_that_only_reports_does_not_blame_its_key() {
-    let mut node = super::access::kraft_node(246, "['kafka', 'controller']", "combined = true");
+    let mut node = super::access::kraft_node(197, "['kafka', 'controller']", "combined = true");
     fs::write(node.path("run/start-empty"), "").expect("written");
     check(&node, &["actions", "report", "write-back", "--because", "an import"], 0, "only report on this node");
     node.run();
