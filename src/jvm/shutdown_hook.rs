@@ -23,6 +23,8 @@ use crate::plan::shutdown::stops_unannounced;
 
 /// The 15 bytes that the kernel keeps of "kafka-shutdown-hook" (`Kafka.main`, 2.6 to 4.4).
 const HOOK: &[u8] = b"kafka-shutdown-";
+/// The same since Java 26, which keeps the first 7 and the last 6 bytes of a long name (JDK-8368124).
+const SHORTENED_HOOK: &[u8] = b"kafka-s..n-hook";
 /// Time between two looks at the number of threads. On average, writes wait half of it.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// Once a second, a look also lists the threads.
@@ -66,7 +68,8 @@ async fn hook_runs(threads: &Path) {
 
 fn has_hook(threads: &Path) -> bool {
     let mut each = fs::read_dir(threads).into_iter().flatten().flatten();
-    each.any(|thread| fs::read(thread.path().join("comm")).is_ok_and(|name| name.starts_with(HOOK)))
+    let is_hook = |name: Vec<u8>| name.starts_with(HOOK) || name.starts_with(SHORTENED_HOOK);
+    each.any(|thread| fs::read(thread.path().join("comm")).is_ok_and(is_hook))
 }
 
 #[cfg(test)]
@@ -86,5 +89,13 @@ mod tests {
         assert!(timeout(LOOK_INTERVAL * 3, &mut found).await.is_err(), "there is no hook yet");
         fs::write(ended.join("comm"), HOOK).and_then(|()| fs::rename(&ended, hook)).expect("replaced");
         timeout(Duration::from_secs(60), found).await.expect("the hook is found");
+    }
+
+    #[test]
+    fn the_hook_is_found_by_the_name_that_java_26_gives_it() {
+        let threads = tempfile::tempdir().expect("a directory");
+        let hook = threads.path().join("12");
+        fs::create_dir(&hook).and_then(|()| fs::write(hook.join("comm"), "kafka-s..n-hook\n")).expect("a thread");
+        assert!(has_hook(threads.path()));
     }
 }
