@@ -107,12 +107,12 @@ fn each_obstacle_and_each_change_is_named_with_what_to_do() {
          2:listener.name.a.ssl.keystore.location=/a cluster:metric.reporters=com.example.Reporter file1:min.insync.replicas=2",
     );
     stored.strangers.insert(BrokerId(7));
-    assert_eq!(obstacles(&stored, "4.0.0", &[]).len(), 1, "only the segments of the broker");
+    assert_eq!(obstacles(&stored, "4.0.0", &[].into(), &[]).len(), 1, "only the segments of the broker");
     stored.is_in_zookeeper = true;
     stored.stray_replicas.insert(BrokerId(8), ["day".to_owned()].into());
     let notes = |stored, to| notes(stored, to, &[].into());
     insta::assert_snapshot!(
-        [obstacles(&stored, "4.4.0", &[]).join("\n"), notes(&stored, "4.4.0").join("\n")].join("\n\n")
+        [obstacles(&stored, "4.4.0", &[].into(), &[]).join("\n"), notes(&stored, "4.4.0").join("\n")].join("\n\n")
     );
 }
 
@@ -173,7 +173,15 @@ fn settings_are_checked_and_carried_over_before_the_first_broker_of_kafka_4() {
 fn no_remedy_changes_a_default_while_a_broker_would_forget_its_retention() {
     let stored = cluster("file1:log.retention.hours=720 cluster:log.segment.bytes=14 2:min.insync.replicas=2");
     for (release, advises) in [("3.8.0", false), ("3.8.1", true)] {
-        let found = obstacles(&stored, "4.4.0", &[(String::new(), runs(release))]);
+        let found = obstacles(&stored, "4.4.0", &[].into(), &[(String::new(), runs(release))]);
         assert_eq!(Vec::from_iter(found.iter().map(|it| it.contains("kafka-configs.sh"))), [advises; 2], "{found:?}");
     }
+}
+
+#[test]
+fn brokers_may_differ_in_their_minimum_if_the_feature_that_forbids_it_is_skipped() {
+    let stored = cluster("file1:min.insync.replicas=2");
+    assert_eq!(obstacles(&stored, "4.4.0", &[].into(), &[]).len(), 1);
+    let skipped = ["eligible.leader.replicas.version".to_owned()].into();
+    assert!(obstacles(&stored, "4.4.0", &skipped, &[]).is_empty());
 }

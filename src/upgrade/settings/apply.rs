@@ -60,7 +60,8 @@ pub async fn read(config: &Config, limit: Duration) -> Result<Stored, String> {
 
 /// Fails with the obstacles if the cluster cannot run the release of `upgrade`.
 pub async fn prove(config: &Config, upgrade: &Upgrade, limit: Duration) -> Result<(), String> {
-    let obstacles = judge::obstacles(&read(config, limit).await?, &upgrade.to.kafka, &releases(upgrade));
+    let stored = read(config, limit).await?;
+    let obstacles = judge::obstacles(&stored, &upgrade.to.kafka, &upgrade.skipped_features, &releases(upgrade));
     if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; also, ")) }
 }
 

@@ -79,7 +79,8 @@ async fn the_check_reads_topics_and_dynamic_settings_but_no_topic_that_is_being_
         room.hand.mkdir(path, &persistent).await.expect("a znode");
         room.hand.set_data(path, data.as_bytes(), None).await.expect("its content");
     }
-    let found = judge::obstacles(&apply::read(&withdrawn(&room), LIMIT).await.expect("the settings"), "4.4.0", &[]);
+    let found =
+        judge::obstacles(&apply::read(&withdrawn(&room), LIMIT).await.expect("the settings"), "4.4.0", &[].into(), &[]);
     let expected = [
         "(segment.bytes=1024 of topic small, log.segment.bytes=2048 of the cluster default)",
         "broker 7 is not in the configuration, but has replicas of these topics: stray;",

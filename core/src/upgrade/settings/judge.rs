@@ -25,8 +25,9 @@ const PASSWORDS: [&str; 5] = [
 const LISTENERS: [&str; 3] = ["listeners", "advertised.listeners", "listener.security.protocol.map"];
 const REPORTERS: &str = "metric.reporters";
 
-/// What the operator must change before the cluster can run Kafka `to`. `releases` has what each node runs.
-pub fn obstacles(stored: &Stored, to: &str, releases: &[(String, Release)]) -> Vec<String> {
+/// What the operator must change before the cluster can run Kafka `to` without the `skipped` features. `releases` has
+/// what each node runs.
+pub fn obstacles(stored: &Stored, to: &str, skipped: &BTreeSet<String>, releases: &[(String, Release)]) -> Vec<String> {
     // These remedies change a default for logs.
     let forgetful = stored.forgetful(releases);
     let restart_first = |what: &str| {
@@ -59,6 +60,7 @@ pub fn obstacles(stored: &Stored, to: &str, releases: &[(String, Release)]) -> V
         found.extend(not_copied(stored));
     }
     if has_eligible_leaders(to)
+        && !skipped.contains(ELIGIBLE_LEADERS)
         && let Err(remedy) = min_insync(stored)
     {
         found.push(if forgetful.is_empty() {

@@ -173,7 +173,7 @@ impl Known {
     /// The notes about the stored settings for an upgrade to Kafka 4, unless they block it.
     fn judge_settings(&self, request: &Request, to: &str, answers: &[CheckAnswer]) -> Result<Vec<String>, Unplanned> {
         let stored = self.settings.as_ref().ok_or(Unplanned::Needs(Need::Settings))?;
-        let obstacles = judge::obstacles(stored, to, &nodes(answers));
+        let obstacles = judge::obstacles(stored, to, &request.skipped_features, &nodes(answers));
         refuse(to, obstacles.into_iter().map(|text| StoredSetting.because(text)).collect())?;
         Ok(judge::notes(stored, to, &request.skipped_features))
     }
