@@ -169,10 +169,14 @@ pub struct Summary {
 impl Summary {
     pub fn of(findings: &[Finding]) -> Summary {
         let with = |weight: Weight| findings.iter().filter(move |it| it.weight == weight).map(Finding::objection);
-        Summary {
-            refusals: with(Weight::Refuse).take(MOST_FINDINGS).collect(),
-            warnings: with(Weight::Warn).take(MOST_FINDINGS).map(|warning| warning.to_string()).collect(),
+        let mut warnings = Vec::from_iter(with(Weight::Warn).take(MOST_FINDINGS).map(|warning| warning.to_string()));
+        let more = with(Weight::Warn).count() - warnings.len();
+        if more > 0
+            && let Some(last) = warnings.last_mut()
+        {
+            last.push_str(&format!("; and {more} more warnings: kafka-node check"));
         }
+        Summary { refusals: with(Weight::Refuse).take(MOST_FINDINGS).collect(), warnings }
     }
 
     /// The warnings, or all refusals in one line.

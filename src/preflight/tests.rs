@@ -85,3 +85,11 @@ fn no_occasion_is_refused_for_a_check_that_the_command_before_it_has_left_out() 
         assert_eq!(missing, None, "this row runs on {later:?}, but not on {earlier:?}");
     }
 }
+
+#[test]
+fn a_summary_says_how_many_warnings_it_leaves_out() {
+    let findings = Vec::from_iter((0..MOST_FINDINGS + 2).map(|_| Finding::new(Weight::Warn, "a", "b", "c")));
+    let warnings = Summary::of(&findings).warnings;
+    assert_eq!(warnings.len(), MOST_FINDINGS);
+    assert!(warnings[MOST_FINDINGS - 1].contains("and 2 more warnings"), "{warnings:?}");
+}

@@ -101,15 +101,15 @@ fn as_text(config: &Config, usage: &Usage) -> String {
     });
     let ranking = |title, topics: Vec<&TopicUse>| {
         let heads = [title, "SIZE", "GROWTH", "RETENTION.MS", "RETENTION.BYTES", "CLEANUP.POLICY"];
-        section(&heads, topics.into_iter().take(SHOWN).map(topic_row))
+        first_rows(&heads, topics.into_iter().map(topic_row).collect())
     };
-    let foreign = usage.foreign.iter().take(SHOWN).map(|(path, bytes)| vec![path.clone(), amount(*bytes)]);
+    let foreign = usage.foreign.iter().map(|(path, bytes)| vec![path.clone(), amount(*bytes)]);
     let command = command(config, usage).map(|command| format!("  {command}"));
     let sections = [
         section(&["NODE", "DISK", "SIZE", "FREE", "FREE INODES", "FULL IN", "RESERVE", "TOPICS", "OTHER"], disks),
         ranking("LARGEST TOPICS", usage.topics.iter().collect()),
         ranking("FASTEST GROWING", growing(&usage.topics)),
-        section(&["FOREIGN FILES ON THIS NODE", "SIZE"], foreign),
+        first_rows(&["FOREIGN FILES ON THIS NODE", "SIZE"], foreign.collect()),
         lines(shortages(usage)),
         lines(usage.advice.iter().flat_map(sentences).chain(command)),
         lines(usage.not_taken_over.iter().map(|remark| remark.message().to_string())),
@@ -223,6 +223,12 @@ fn command(config: &Config, usage: &Usage) -> Option<String> {
 }
 
 /// A table; empty without rows.
+fn first_rows(heads: &[&str], rows: Vec<Row>) -> String {
+    let more = rows.len().saturating_sub(SHOWN);
+    let text = section(heads, rows.into_iter().take(SHOWN));
+    if more > 0 { format!("{text}and {more} more; --json has all\n") } else { text }
+}
+
 fn section(heads: &[&str], rows: impl Iterator<Item = Row>) -> String {
     let mut all: Vec<Row> = vec![heads.iter().map(|head| (*head).to_owned()).collect()];
     all.extend(rows.map(|row| row.iter().map(|cell| printable(cell)).collect::<Row>()));
@@ -247,4 +253,16 @@ fn amount(bytes: u64) -> String {
 
 fn age(milliseconds: u64) -> String {
     Span(Duration::from_millis(milliseconds)).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ranking_that_is_cut_says_so() {
+        let text = |count| first_rows(&["TOPIC"], vec![vec!["orders".to_owned()]; count]);
+        assert!(text(SHOWN).ends_with("orders\n"));
+        assert!(text(SHOWN + 2).ends_with("orders\nand 2 more; --json has all\n"));
+    }
 }
