@@ -425,8 +425,8 @@ Exit codes:
     ///
     /// Needs root. It shows what is left and what is lost, and asks for confirmation. If --lost gives up most of the
     /// quorum, the member of this node restarts with the newest copy of the metadata, and needs no other one. Then, or on
-    /// any node while there is a quorum, it elects the leaders. It passes over no copy that it cannot read, unless --lost
-    /// names its node. What it replaces or Kafka will truncate is first copied to [paths] state_dir on this node.
+    /// any node while there is a quorum, it elects the leaders. It waits for every replica, unless you give up its node
+    /// with --lost. What it replaces or Kafka will truncate is first copied to [paths] state_dir on this node.
     #[command(after_help = "\
 Exit codes:
   0   every partition has a leader; with --dry-run: the quorum can be brought back,
