@@ -22,10 +22,11 @@ use super::zookeeper_topics;
 /// How many partitions one broker gets to lead at first. A broker needs 10 to 130 ms to become the leader of one partition,
 /// and handles them one after the other. Until then, clients cannot write to these partitions.
 pub(crate) const ELECTED_AT_ONCE: usize = 4;
-/// After a round whose partitions have added less than this to its time, the next has twice as many; otherwise half.
+/// After a round that has changed all its leaders this quickly, the next has twice as many; otherwise half.
 const QUICK_ROUND: Duration = Duration::from_millis(400);
-/// What a round can take however few partitions it has. With a controller of Kafka 3.9, each takes that long (measured).
-const LONGEST_DELAY: Duration = Duration::from_millis(500);
+/// The same while no round has been that quick. With a controller of Kafka 3.9 each takes half a second, however few
+/// partitions it has (measured).
+const QUICK_DELAYED_ROUND: Duration = Duration::from_millis(650);
 const MOST_AT_ONCE: usize = 64;
 /// If a new leader is not ready after this time, continue with the next partitions.
 pub(crate) const NEW_LEADER_LIMIT: Duration = Duration::from_secs(2);
@@ -120,21 +121,22 @@ pub(crate) async fn elect(
 /// How many partitions each new leader gets in the next round.
 struct Pace {
     at_once: usize,
-    /// The time of the quickest round so far, which fewer partitions would not shorten.
-    delay: Duration,
+    quick: Duration,
 }
 
 impl Default for Pace {
     fn default() -> Pace {
-        Pace { at_once: ELECTED_AT_ONCE, delay: LONGEST_DELAY }
+        Pace { at_once: ELECTED_AT_ONCE, quick: QUICK_DELAYED_ROUND }
     }
 }
 
 impl Pace {
     /// `took` is `None` if not all leaders have changed.
     fn note_round(&mut self, took: Option<Duration>) {
-        self.delay = self.delay.min(took.unwrap_or(LONGEST_DELAY));
-        let is_quick = took.is_some_and(|took| took < self.delay + QUICK_ROUND);
+        if took.is_some_and(|took| took < QUICK_ROUND) {
+            self.quick = QUICK_ROUND;
+        }
+        let is_quick = took.is_some_and(|took| took < self.quick);
         let next = if is_quick { self.at_once * 2 } else { self.at_once / 2 };
         self.at_once = next.clamp(ELECTED_AT_ONCE, MOST_AT_ONCE);
     }
@@ -186,6 +188,6 @@ mod tests {
 
     #[test]
     fn rounds_grow_in_spite_of_a_slow_controller_but_not_for_a_slow_broker() {
-        assert_eq!([largest_round(10, 2), largest_round(500, 2), largest_round(10, 130)], [64, 64, 8]);
+        assert_eq!([largest_round(10, 2), largest_round(500, 2), largest_round(10, 70)], [64, 64, 8]);
     }
 }
