@@ -62,14 +62,14 @@ impl Interventions {
     }
 }
 
-/// The stored switches. A damaged file means that some switch was off, so the watchdog stays off, and the actions
-/// of `actions report all` only report, with that reason.
+/// The stored switches. A damaged file means that some switch was off, so the watchdog stays off, and what
+/// cannot be undone only reports, with that reason. The actions that protect records go on.
 pub fn read_switches(state_dir: &Path, now: &str) -> Switches {
     read(&state_dir.join(SWITCHES)).unwrap_or_else(|because| {
         let (mut switches, by) = (Switches::default(), "kafka-node".to_owned());
         let because = format!("{because}; to repair it: {}; kafka-node actions act all", OffScope::Node.remedy());
         let off = WatchdogOff { by, because, since: now.to_owned(), until: None, scope: OffScope::Node };
-        let actions = Automatic::ALL.into_iter().filter(|it| it.follows_default());
+        let actions = [Automatic::OrderedReboot, Automatic::FinishUpgrade].into_iter();
         let reports = actions.map(|it| ActionOff { action: it.describe().name.to_owned(), off: off.clone() });
         switches.apply(SwitchChange::Report(reports.collect()));
         switches.apply(SwitchChange::NodeOff(off));
@@ -157,7 +157,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join(SWITCHES), "{").expect("written");
         let switches = read_switches(dir.path(), "2026-01-01T00:00:00Z");
-        let actions = [Automatic::OrderedReboot, Automatic::FinishUpgrade, Automatic::HoldStop];
-        assert_eq!(actions.map(|it| switches.why_only_reports(it).is_some()), [true, true, false]);
+        let actions = [Automatic::OrderedReboot, Automatic::FinishUpgrade, Automatic::HoldStop, Automatic::WriteBack];
+        assert_eq!(actions.map(|it| switches.why_only_reports(it).is_some()), [true, true, false, false]);
     }
 }
