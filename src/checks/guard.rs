@@ -59,8 +59,8 @@ guards! {
         OpensAccess("a secret refers to a provider, variable, file or key that is not there, so Kafka would use that text, or exit"),
         Ignore;
     ProgramsGone: "programs-gone", Refuse,
-        CannotStart("the JVM's Java or jars are gone, and other jars would change its release"),
-        By("`systemctl reload kafka-node` accepts another release");
+        CannotStart("the JVM's Java or jars are gone, or other jars beside them or in their place would change its release"),
+        By("leave the jars of one release; `systemctl reload kafka-node` accepts another one");
     AddressNotUp: "address-not-up", Wait,
         CannotStart("the kernel refuses to bind the address"), Ignore;
     AddressUnresolved: "address-unresolved", Wait,

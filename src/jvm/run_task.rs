@@ -153,7 +153,7 @@ impl RunTask {
     }
 
     /// Takes the Java and the jars that the machine has now. If they have gone since the check that allowed this start,
-    /// the start fails, and the next check names the cause.
+    /// the planned ones are tried, and the next check names the cause.
     async fn renew_plan(&mut self) {
         let (plan, role) = (Arc::clone(&self.plan), self.role);
         let Ok(Ok(renewed)) = spawn_blocking(move || renewal::renewed(&plan, role)).await else { return };

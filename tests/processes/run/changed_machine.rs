@@ -149,9 +149,13 @@ fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it
     for name in ["zookeeper-3.8.4-tests.jar", "zookeeper-3.8.4-sources.jar", "zookeeper-jute-3.8.4.jar"] {
         fs::write(jar(name), EMPTY_JAR).expect("made");
     }
+    // Another patch holds back no restart, but a reboot would meet it.
+    fs::write(jar("zookeeper-3.5.9.jar"), EMPTY_JAR).expect("made");
+    warning(&node, "a reload or a reboot refuses the jars of several releases: 3.5.8, 3.5.9");
     kill(jvm, "KILL");
     next_jvm(&node, jvm);
     let jvm = node.jvm(&node.status());
+    fs::remove_file(jar("zookeeper-3.5.9.jar")).expect("removed");
 
     fs::write(jar("zookeeper-3.8.4.jar"), EMPTY_JAR).expect("made");
     warning(&node, "first/libs are mixed with those of 3.8.4");
