@@ -147,7 +147,7 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
     }
     text.extend(status.not_taken_over().map(|remark| format!("{}\n", remark.message())));
     if status.is_wholly_plain() {
-        return text + &warning_lines(assessment);
+        return text + &warning_lines(status, assessment);
     }
     text.push_str(&match &status.lock {
         Ok(lock) if lock.holders.is_empty() => "maintenance lock: free\n".to_owned(),
@@ -172,7 +172,7 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
     text.extend(status.apply.as_ref().err().map(|error| format!("apply: {}\n", unread(status, error))));
     let pending = status.config.nodes.iter().filter_map(|node| Some((node, status.presence(node)?.facts.pending()?)));
     text.extend(pending.map(|(node, what)| format!("pending: {} {what} (kafka-node apply)\n", node.name)));
-    text.push_str(&warning_lines(assessment));
+    text.push_str(&warning_lines(status, assessment));
     if let Some(order) = &status.view.cluster_stop {
         text.push_str(&format!("all nodes are stopping: {order}\n"));
     }
@@ -184,9 +184,13 @@ fn text(status: &ClusterStatus<'_>, assessment: &Assessment, colours: Colours) -
 }
 
 /// The warnings that the table and the other lines do not show. What could not be read goes to stderr.
-fn warning_lines(assessment: &Assessment) -> String {
+fn warning_lines(status: &ClusterStatus<'_>, assessment: &Assessment) -> String {
+    // The help of the others is only to run why. If nothing responds, stderr has the help.
+    let has_own_help = |it: &Warning| {
+        !it.remedy.is_empty() && (it.service.is_some() || (it.code == Code::NodesAbsent && !status.is_unreachable()))
+    };
     let is_missing = |it: &&Warning| match it.subject {
-        Subject::State => !fits_into_table(it) || !it.remedy.is_empty(),
+        Subject::State => !fits_into_table(it) || has_own_help(it),
         Subject::Partitions => it.level == Level::Critical,
         Subject::Other => !SHOWN_ELSEWHERE.contains(&it.code),
     };

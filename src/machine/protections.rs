@@ -24,7 +24,7 @@ pub(crate) fn file(config: &Config) -> PathBuf {
 fn stored(config: &Config) -> Vec<String> {
     let text = match capped::read_to_string(file(config), capped::SHORT) {
         // Any protection may be in it, so it counts as one that this release does not know.
-        Err(error) if error.kind() == ErrorKind::FileTooLarge => "(file-too-large)".to_owned(),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => "(the-file-is-damaged-and-too-large)".to_owned(),
         text => text.unwrap_or_default(),
     };
     // A power cut can leave zeros.
@@ -64,6 +64,6 @@ mod tests {
         let config = crate::config::read(&[("a.toml".to_owned(), text)], Some("a"), &[]).expect("valid");
         assert!(unknown(&config).is_empty());
         File::create(file(&config)).and_then(|it| it.set_len(capped::SHORT + 1)).expect("a file of zeros");
-        assert_eq!(unknown(&config), ["(file-too-large)"]);
+        assert_eq!(unknown(&config), ["(the-file-is-damaged-and-too-large)"]);
     }
 }

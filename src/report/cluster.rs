@@ -100,6 +100,7 @@ pub struct PartitionCounts {
     pub under_replicated: usize,
     pub under_min_isr: usize,
     pub under_min_isr_topics: String,
+    pub under_min_isr_complete: bool,
     pub offline: usize,
 }
 

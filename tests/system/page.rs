@@ -7,7 +7,7 @@ use crate::output;
 /// The title of the tab after each of these events.
 fn titles(events: &[&str]) -> Vec<String> {
     let mut node = Command::new("node");
-    node.args(["--eval", include_str!("page/tab.js"), "--", kafka_node::report::page::SCRIPT]);
+    node.args(["--eval", include_str!("page/tab.js"), "--", include_str!("../../src/report/page/refresh.js")]);
     output(node.args(events)).lines().map(str::to_owned).collect()
 }
 

@@ -88,17 +88,17 @@ impl NodeState {
 /// What it means if a quorum member responds, but does not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Quorum {
-    /// A node goes down as planned, and a majority of the members remains. They may have to elect a leader.
+    /// A member stops as planned, and a majority remains. They may have to elect a leader.
     MayElect,
     ShouldServe,
 }
 
 impl Quorum {
     pub(super) fn of(nodes: &[NodeObservation]) -> Quorum {
-        let goes_down = |it: &NodeObservation| it.is_restarting || it.statement().is_some_and(|it| it.is_stopping);
+        let goes_down = |it: &NodeObservation| it.statement().is_some_and(|it| it.is_stopping && it.age <= OVERDUE);
         let members = nodes.iter().filter(|it| it.member.is_some());
         let remaining = members.clone().filter(|it| member_responds(it) && !goes_down(it));
-        if nodes.iter().any(goes_down) && remaining.count() > members.count() / 2 {
+        if members.clone().any(goes_down) && remaining.count() > members.count() / 2 {
             Quorum::MayElect
         } else {
             Quorum::ShouldServe
@@ -122,15 +122,17 @@ pub(super) fn judge(node: &NodeObservation, read_age: Duration, quorum: Quorum, 
         state = NodeState::Restarting;
         for warning in warnings.iter_mut().filter(|it| it.subject == Subject::State) {
             warning.level = warning.level.min(Level::Warning);
-            // Only the node's own reasons know more than that it is down.
-            if warning.service.is_none() {
-                "wait; kafka-node roll status shows its step".clone_into(&mut warning.remedy);
+            // The node's own reasons say whether waiting helps.
+            if warning.service.is_none() && !warning.remedy.is_empty() {
+                warning.remedy.insert_str(0, "wait for its restart; if that lasts: ");
             }
         }
     } else if state == NodeState::NotHealthy && quorum == Quorum::MayElect && only_awaits_election(node, &warnings) {
         state = NodeState::HasWarnings;
-        warnings.retain(|it| it.subject != Subject::State);
-        warnings.push(of_state(Level::Warning, Code::Quorum, "the quorum elects a leader after a planned stop", ""));
+        for warning in warnings.iter_mut().filter(|it| it.subject == Subject::State) {
+            warning.level = Level::Warning;
+            warning.remedy = "wait for the election after the planned stop; if it lasts, run kafka-node why".to_owned();
+        }
     }
     let shortages = node.statement().into_iter().flat_map(|it| &it.shortages);
     let levels = warnings.iter().map(|it| it.level).chain(shortages.map(|it| Warning::of_shortage(it).level));

@@ -22,7 +22,7 @@ pub struct PartitionCount {
     pub refusing: usize,
     /// The first topics with such partitions, in words; may be empty.
     pub refusing_topics: String,
-    /// If not, `refusing` may be too low: a supervisor counts it only of the partitions that its broker leads.
+    /// If not, `refusing` may be too low. A supervisor counts it only of the partitions that its broker leads.
     pub knows_minimums: bool,
     pub offline: usize,
     pub age: Duration,
@@ -41,12 +41,14 @@ impl PartitionCount {
         // The topics of applications come first, because an operator knows them.
         let names = BTreeSet::from_iter(refusing.iter().map(|name| (name.starts_with('_'), name)));
         names.into_iter().for_each(|(_, name)| topics.add(name));
+        // A minimum above the number of replicas stops the writes only in some releases.
+        let has_doubt = partitions().any(|(topic, it)| it.replicas.len() < topic.min_insync as usize);
         let count = PartitionCount {
             all: partitions().count(),
             under_replicated: partitions().filter(|(_, it)| lacks_replica(it)).count(),
             refusing: refusing.len(),
             refusing_topics: topics.to_string(),
-            knows_minimums: view.unread.is_empty(),
+            knows_minimums: view.unread.is_empty() && !has_doubt,
             offline: partitions().filter(|(_, it)| it.leader.is_none()).count(),
             age: Duration::ZERO,
         };

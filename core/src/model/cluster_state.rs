@@ -173,7 +173,7 @@ pub struct Gap {
 const FACTS_LAST: u64 = 5 * 60_000;
 /// The same for facts with `resources`.
 const RESOURCES_LAST: u64 = 60_000;
-/// The same for facts with `reasons`, whose sentences have times and counts.
+/// The same for the `reasons` of a node that is not healthy, whose sentences have times and counts.
 const REASONS_LAST: u64 = 10_000;
 /// `healthy_since` is calculated from two clocks, so it varies by some milliseconds.
 const SAME_TIME: u64 = 1000;
@@ -184,7 +184,7 @@ impl NodeFacts {
     /// Whether these facts need not replace the `stored` ones. A jump of the clock replaces them at once.
     pub fn is_like(&self, stored: &NodeFacts) -> bool {
         let lifetime = match self.resources {
-            _ if !self.reasons.is_empty() => REASONS_LAST,
+            _ if !self.reasons.is_empty() && self.healthy_since.is_none() => REASONS_LAST,
             Some(_) => RESOURCES_LAST,
             None => FACTS_LAST,
         };

@@ -10,8 +10,8 @@ use crate::supervisor::{NodeView, Waiting};
 use super::messages::{Job, Now};
 use super::wiring::Node;
 
-/// In characters. Each node reads the presences of all others.
-const LONGEST_REASON: usize = 1000;
+/// In bytes. With the remark on the cut, it fits into the 500 that a document keeps of a text.
+const LONGEST_REASON: usize = 450;
 
 /// The broker that leads the topic of the presences.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ impl NodeView {
             service: waiting.role.to_string(),
             code: waiting.reason.code().into(),
             text: shortened(&waiting.reason),
-            remedy: self.next_step(waiting),
+            remedy: shortened(self.next_step(waiting)),
         };
         self.waiting_for.iter().filter(|it| is_news_to_others(&it.reason)).map(publish).collect()
     }
@@ -91,10 +91,21 @@ fn is_news_to_others(reason: &WaitReason) -> bool {
     )
 }
 
-fn shortened(reason: &WaitReason) -> String {
-    let text = reason.to_string();
-    match text.char_indices().nth(LONGEST_REASON) {
-        Some((end, _)) => format!("{}... (kafka-node why on that node has the rest)", &text[..end]),
-        None => text,
+fn shortened(text: impl ToString) -> String {
+    let text = text.to_string();
+    if text.len() <= LONGEST_REASON {
+        return text;
+    }
+    format!("{}... (kafka-node why on that node has the rest)", &text[..text.floor_char_boundary(LONGEST_REASON)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_that_is_cut_says_so_within_what_a_document_keeps() {
+        let text = shortened("\u{20ac}".repeat(400));
+        assert!(text.len() <= 500 && text.ends_with("has the rest)"), "{text}");
     }
 }

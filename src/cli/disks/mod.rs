@@ -222,13 +222,13 @@ fn command(config: &Config, usage: &Usage) -> Option<String> {
     ))
 }
 
-/// A table; empty without rows.
 fn first_rows(heads: &[&str], rows: Vec<Row>) -> String {
     let more = rows.len().saturating_sub(SHOWN);
     let text = section(heads, rows.into_iter().take(SHOWN));
     if more > 0 { format!("{text}and {more} more; --json has all\n") } else { text }
 }
 
+/// A table; empty without rows.
 fn section(heads: &[&str], rows: impl Iterator<Item = Row>) -> String {
     let mut all: Vec<Row> = vec![heads.iter().map(|head| (*head).to_owned()).collect()];
     all.extend(rows.map(|row| row.iter().map(|cell| printable(cell)).collect::<Row>()));

@@ -31,6 +31,7 @@ impl ClusterStatus<'_> {
                 "under_replicated": self.partitions.under_replicated,
                 "under_min_isr": self.partitions.refusing,
                 "under_min_isr_topics": self.partitions.refusing_topics,
+                "under_min_isr_complete": self.partitions.knows_minimums,
                 "offline": self.partitions.offline,
             },
             "lock": self.lock.as_ref().ok().map(|lock| parsed(lock.render())),

@@ -25,7 +25,7 @@ pub(super) fn observation(local: &StatusReport, cluster: &ClusterReport, age: Re
         under_replicated: counts.under_replicated,
         refusing: counts.under_min_isr,
         refusing_topics: counts.under_min_isr_topics.clone(),
-        knows_minimums: is_complete,
+        knows_minimums: counts.under_min_isr_complete,
         offline: counts.offline,
         age,
     };

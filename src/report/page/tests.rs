@@ -210,8 +210,8 @@ fn a_row_has_the_cause_and_the_next_step_that_its_node_has_published() {
 #[test]
 fn refused_writes_are_in_the_banner() {
     let mut seen = cluster();
-    seen["partitions"] =
-        json!({"all": 12, "under_replicated": 9, "under_min_isr": 4, "under_min_isr_topics": "orders"});
+    seen["partitions"] = json!({"all": 12, "under_replicated": 9, "under_min_isr": 4, "under_min_isr_topics": "orders",
+        "under_min_isr_complete": true});
     check(
         Some(Ok(seen)),
         &[
