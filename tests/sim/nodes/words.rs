@@ -84,8 +84,9 @@ impl World {
         vec![(OWN_VIEW, status), ("status --cluster", of_cluster), ("why", assess(&seen))]
     }
 
-    /// After each change of the metadata, because the cluster may be sound for less than a second.
-    pub fn note_if_sound(&mut self) {
+    /// After each change of the metadata, because the cluster may be sound, or refuse writes, for less than a second.
+    pub fn note_metadata(&mut self) {
+        self.note_refusals();
         if self.is_sound() {
             self.truth.sound = self.now;
         }

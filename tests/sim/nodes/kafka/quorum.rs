@@ -212,7 +212,7 @@ impl World {
         log.append(image, *epoch, self.now);
         self.moved = self.now;
         self.replicate_metadata();
-        self.note_if_sound();
+        self.note_metadata();
     }
 
     fn replicate_metadata(&mut self) {
