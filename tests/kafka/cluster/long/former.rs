@@ -29,6 +29,7 @@ mod variants {
         let begun = Instant::now();
         let (is_done, said) = say(&bed, 1, &["apply", "--yes"]);
         assert!(!is_done && said.contains("made no progress"), "{said}\n{}", bed.story(1));
+        bed.until_printed(1, "why", "work-stopped: the change of the configuration has stopped at kafkanode1");
         println!("back after {:?}", begun.elapsed());
         assert!(is_back(&bed.status(1)));
         edit(&bed, "");

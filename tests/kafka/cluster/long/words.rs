@@ -5,6 +5,7 @@ use crate::cluster::claims::say;
 use crate::cluster::{START, stop_all_cleanly};
 
 use super::combined;
+use super::last_copy::records::Topic;
 
 #[test]
 fn all_views_tell_of_a_new_cluster_and_of_a_neighbour_that_has_stopped() {
@@ -21,6 +22,7 @@ fn all_views_tell_of_a_new_cluster_and_of_a_neighbour_that_has_stopped() {
     expect("no node of a new cluster is down", is_healthy && !said.contains("down or unreachable"), &said);
     bed.until_printed(1, "why", "nothing to wait for");
 
+    Topic::create("127.0.213", "strict", 1, 3, &[("min.insync.replicas", "3")]);
     stop_all_cleanly(&mut bed, &[3]);
     let (_, said) = say(&bed, 1, &["status", "--cluster"]);
     expect("a node that has stopped is not stopping", !said.contains("stopping"), &said);
@@ -32,5 +34,9 @@ fn all_views_tell_of_a_new_cluster_and_of_a_neighbour_that_has_stopped() {
     bed.until(1, "the status names the neighbour", START, names_it);
     let (is_ready, said) = say(&bed, 1, &["why"]);
     expect("why begins with the neighbour", is_ready && said.starts_with("kafkanode3:"), &said);
+    for command in ["why", "status --cluster"] {
+        let said = bed.until_printed(1, command, "writes-refused");
+        expect("refused writes are named with their topic", said.contains("acks=all fail; topics: strict"), &said);
+    }
     assert!(false_words.is_empty(), "{}", false_words.join("\n"));
 }
