@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn the_last_lines_of_an_exit_have_no_control_characters() {
-        let (cause, last_lines) = (ExitCause::Signal(9), vec!["a\x1b[2J\r\0b".to_owned()]);
+        let cause = ExitCause::Signal(9);
+        let last_lines = vec!["a\x1b[2J\r\0b".to_owned()];
         let lived = Duration::ZERO;
         let text =
             entry(&Notice::Exited { role: Role::Kafka, run: RunId(7), cause, lived, again_in: None, last_lines }).text;

@@ -8,8 +8,8 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use crate::model::{Role, WaitReason};
-use crate::supervisor::{NodeView, Waiting};
+use crate::model::WaitReason;
+use crate::supervisor::NodeView;
 
 const UNFINISHED: &str = "/run/kafka-node-backup.unfinished";
 /// A backup takes seconds.
@@ -17,9 +17,8 @@ const USUAL_LIMIT: Duration = Duration::from_secs(300);
 
 pub(super) fn add_to(view: &mut NodeView) {
     if let Some(reason) = failure(Path::new(UNFINISHED), SystemTime::now()) {
-        let role = view.services.last().map_or(Role::Kafka, |service| service.role);
         view.status += &format!("; {}: see kafka-node why", reason.code());
-        view.waiting_for.push(Waiting { role, reason });
+        view.add_reason(reason);
     }
 }
 

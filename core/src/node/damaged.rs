@@ -1,7 +1,7 @@
 //! The shared documents that were damaged, or had no proof, when this node last read them.
 
-use crate::model::{Priority, Role, SharedState, WaitReason};
-use crate::supervisor::{NodeView, Waiting};
+use crate::model::{Priority, SharedState, WaitReason};
+use crate::supervisor::NodeView;
 
 use super::messages::Output;
 
@@ -24,12 +24,11 @@ impl DamagedDocuments {
         new.map(|reason| Output::Announce(Priority::Error, format!("{}: {reason}", reason.code()))).collect()
     }
 
-    /// Adds the documents to what the node is waiting for, with the service that the cluster would miss first.
+    /// Adds the documents to what the node is waiting for.
     pub(super) fn add_to(&self, view: &mut NodeView) {
-        let role = view.services.last().map_or(Role::Kafka, |service| service.role);
         for reason in self.0.iter().cloned() {
             view.status += &format!("; {}: {reason}", reason.code());
-            view.waiting_for.push(Waiting { role, reason });
+            view.add_reason(reason);
         }
     }
 }

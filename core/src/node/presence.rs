@@ -30,7 +30,6 @@ impl Node {
             started_after_stop: self.supervisor.started_after_stop(),
             taken_out: self.supervisor.taken_out_for().map(str::to_owned),
             held: self.supervisor.first_blocker().map(|it| (it.code().into(), shortened(it))),
-            reasons: self.supervisor.view(now.moment).published_reasons(),
             healthy_since: self.supervisor.healthy_for(now.moment).and_then(before_now),
             resources: self.resource_use(now.moment),
             sent_at: before_now(Duration::ZERO),

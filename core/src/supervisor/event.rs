@@ -398,6 +398,12 @@ pub struct WatchdogView {
 }
 
 impl NodeView {
+    /// Adds a reason of the whole node, with the service that the cluster would miss first.
+    pub fn add_reason(&mut self, reason: WaitReason) {
+        let role = self.services.last().map_or(Role::Kafka, |service| service.role);
+        self.waiting_for.push(Waiting { role, reason });
+    }
+
     /// What an operator should do about `waiting`; may be empty.
     pub fn next_step(&self, waiting: &Waiting) -> String {
         let service = self.services.iter().find(|service| service.role == waiting.role);

@@ -9,6 +9,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::json::ParseError;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::witness;
+use crate::cluster::documents::procedure::stopped_work;
 use crate::cluster::documents::proof::Ledger;
 use crate::cluster::documents::roll::RollDoc;
 use crate::machine::deadline::Deadline;
@@ -173,10 +174,8 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
     let apply = apply.and_then(|doc| Ok((Trust::Proven.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
     let roll = roll.unwrap_or_default();
     let of_upgrade = upgrade.as_ref().and_then(|(roll, doc)| doc.awaited(roll.as_ref()));
-    let stopped = upgrade.as_ref().and_then(|(roll, doc)| doc.stopped(roll.as_ref()));
-    let stopped = stopped.or_else(|| apply.as_ref().and_then(|(roll, doc)| doc.stopped(roll.as_ref())));
     SharedState {
-        stopped: stopped.or_else(|| roll.as_ref()?.stopped()),
+        stopped: stopped_work(upgrade.as_ref().map(|(_, doc)| doc), apply.as_ref().map(|(_, doc)| doc), roll.as_ref()),
         awaited: Vec::from_iter(roll.as_ref().and_then(RollDoc::awaited).into_iter().chain(of_upgrade)),
         // Any node may hold a damaged lock.
         lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),

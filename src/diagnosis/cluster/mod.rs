@@ -16,6 +16,7 @@ use crate::client::zookeeper::znode::{LOCK, ROLL};
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
+use crate::cluster::documents::procedure::stopped_work;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::snapshot::quick::{self, QuickSnapshot};
@@ -161,8 +162,7 @@ impl ClusterStatus<'_> {
 
     fn stopped_work(&self) -> Option<StoppedWork> {
         let roll = self.roll.as_ref().ok().and_then(Option::as_ref);
-        let stopped = self.upgrade.as_ref().ok().and_then(|doc| doc.stopped(roll));
-        stopped.or_else(|| self.apply.as_ref().ok()?.stopped(roll)).or_else(|| roll?.stopped())
+        stopped_work(self.upgrade.as_ref().ok(), self.apply.as_ref().ok(), roll)
     }
 
     /// The change of `apply` that is in progress.

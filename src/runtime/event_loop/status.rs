@@ -123,7 +123,6 @@ impl EventLoop {
         facts.old_port = self.old_port.as_ref().and_then(OldPortWatch::published);
         let warning = self.node.certificates().iter().find_map(|it| it.warning.as_ref());
         facts.certificate = warning.map(|it| (it.code.clone(), format!("{}; help: {}", it.text, it.remedy)));
-        // Some reasons are known only here.
         facts.reasons = self.view(self.reporter.clock.now()).published_reasons();
         facts.trouble = self.reporter.trouble();
         facts.loss = self.reporter.loss();

@@ -38,3 +38,12 @@ pub trait Procedure: Clone + Default + PartialEq + Send + 'static {
     /// The id of the rolling restart of the present step, if aborting that restart may end the procedure.
     fn abortable_roll(&self) -> Option<String>;
 }
+
+/// The work that has stopped. The rolling restart comes last, because it may be a stage of the others.
+pub fn stopped_work(
+    upgrade: Option<&impl Procedure>,
+    apply: Option<&impl Procedure>,
+    roll: Option<&RollDoc>,
+) -> Option<StoppedWork> {
+    upgrade.and_then(|doc| doc.stopped(roll)).or_else(|| apply?.stopped(roll)).or_else(|| roll?.stopped())
+}

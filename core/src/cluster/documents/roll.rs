@@ -478,7 +478,7 @@ impl RollDoc {
         if has_reached { self.pause_after_first.map(Awaited::AfterFirstNode) } else { None }
     }
 
-    /// Ask an upgrade and a change first, because the roll may be one of their stages.
+    /// As work of its own. `procedure::stopped_work` knows whether it is a stage of other work.
     pub fn stopped(&self) -> Option<StoppedWork> {
         self.state.as_stopped(WorkCommand::Roll)
     }

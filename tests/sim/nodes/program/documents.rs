@@ -180,8 +180,9 @@ impl World {
 
     fn publish(&mut self, node: usize, mut state: Presence) {
         let is_ephemeral = !self.cluster.kind.is_kraft();
-        let host = &mut self.hosts[node];
         let mut facts = *state.facts.take().expect("the facts of the node");
+        facts.reasons = self.view(node).map(|view| view.published_reasons()).unwrap_or_default();
+        let host = &mut self.hosts[node];
         if host.quirks.measures_nothing {
             facts = NodeFacts::default();
         }
