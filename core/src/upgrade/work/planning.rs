@@ -375,8 +375,9 @@ fn change_of_release(
         .with_later_restarts(later_restarts);
     if raises_features {
         upgrade.features = raised;
-        upgrade.skipped_features.clone_from(&request.skipped_features);
     }
+    // Also without a feature to raise: the first stage judges the settings by them again.
+    upgrade.skipped_features.clone_from(&request.skipped_features);
     Ok(Planned { upgrade: upgrade.with_links(answers), notes })
 }
 

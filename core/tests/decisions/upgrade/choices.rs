@@ -173,7 +173,9 @@ fn the_plan_lists_each_feature_and_the_upgrade_raises_no_other() {
     assert_eq!(upgrade.features_to_raise(&present, "4.4.0"), [("group.version", 1)]);
     let of_old_node = Upgrade { features: Vec::new(), ..upgrade };
     assert_eq!(of_old_node.features_to_raise(&present, "4.4.0").len(), 3);
-    assert_eq!(started(&skipping(&["share.version", "group.version"]), &known).expect("a plan").stages, []);
+    let raises_none = started(&skipping(&["share.version", "group.version"]), &known).expect("a plan");
+    assert_eq!(raises_none.stages, []);
+    assert_eq!(raises_none.skipped_features.len(), 2);
 }
 
 #[test]
