@@ -28,7 +28,10 @@ pub(super) fn read(jvm: WatchedJvm, plan: &Arc<Plan>) -> Option<StartFiles> {
     // Two patches of one release hold back no restart, but the next supervisor refuses them.
     let jars = Jars::of(&plan.facts.kafka, jvm.role);
     if let versions @ [_, _, ..] = host::versions_in(&jars).as_slice() {
-        let cause = format!("a reload or a reboot refuses the jars of several releases: {}", versions.join(", "));
+        let cause = format!(
+            "not after a reload or a reboot, which refuse the jars of several releases: {}",
+            versions.join(", ")
+        );
         let remedy = format!("leave only the jars of {jars}, and your plugins");
         return Some(StartFiles::Gone(Obstacle { cause, remedy }));
     }

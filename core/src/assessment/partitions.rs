@@ -78,7 +78,7 @@ impl PartitionCount {
         if !self.refusing_topics.is_empty() {
             text += &format!("; topics: {}", self.refusing_topics);
         }
-        let remedy = "start or repair the nodes that are not healthy; writes continue when their replicas are in sync";
+        let remedy = "start or repair the nodes that are not healthy, or wait for a reassignment; writes continue when the replicas are in sync";
         of_partitions(Level::Critical, Code::WritesRefused, &text, remedy)
     }
 

@@ -25,7 +25,7 @@ pub(crate) const ELECTED_AT_ONCE: usize = 4;
 /// After a round that has changed all its leaders this quickly, the next has twice as many; otherwise half.
 const QUICK_ROUND: Duration = Duration::from_millis(400);
 /// The same while no round has been that quick. With a controller of Kafka 3.9 each takes half a second, however few
-/// partitions it has (measured).
+/// partitions it has (measured; KAFKA-14145).
 const QUICK_DELAYED_ROUND: Duration = Duration::from_millis(650);
 const MOST_AT_ONCE: usize = 64;
 /// If a new leader is not ready after this time, continue with the next partitions.

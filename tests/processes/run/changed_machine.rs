@@ -151,7 +151,7 @@ fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it
     }
     // Another patch holds back no restart, but a reboot would meet it.
     fs::write(jar("zookeeper-3.5.9.jar"), EMPTY_JAR).expect("made");
-    warning(&node, "a reload or a reboot refuses the jars of several releases: 3.5.8, 3.5.9");
+    warning(&node, "not after a reload or a reboot, which refuse the jars of several releases: 3.5.8, 3.5.9");
     kill(jvm, "KILL");
     next_jvm(&node, jvm);
     let jvm = node.jvm(&node.status());
