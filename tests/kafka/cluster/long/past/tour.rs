@@ -137,8 +137,8 @@ impl Tour {
     fn switch_and_repair(&self) {
         self.run("verify", "checks passed");
         self.run(&format!("backup {}", self.bed.config().with_file_name("backup.tar").display()), "");
+        self.warm();
         for command in [
-            "warm",
             "key create --replace",
             "key adopt --yes",
             "watchdog off --cluster --because test",
@@ -153,6 +153,13 @@ impl Tour {
             damage(&self.bed, path);
             self.run(&format!("{command} reset --because test"), "was reset");
         }
+    }
+
+    /// A release without a shared archive gets one from its supervisor, which beside other tests takes minutes.
+    fn warm(&self) {
+        let (is_ok, said) = say(&self.bed, 1, &["warm"]);
+        assert!(is_ok || said.contains("another kafka-node process is creating the archive"), "{said}");
+        self.past.note(&self.bed, "warm");
     }
 
     pub fn stop_cluster_and_start(&mut self) {

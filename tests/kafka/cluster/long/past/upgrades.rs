@@ -8,13 +8,15 @@ impl Tour {
     /// All commands of `Meeting::Upgrade`.
     pub fn upgrade_with_every_command(&mut self, to: Release) {
         self.provide(to);
+        // The first attempt may store a default before its abort. Then only that attempt has the note about it.
+        let mut said = String::new();
         self.while_locked(|| {
-            self.run(&format!("upgrade --to {} --yes --detach", to.0), "");
+            said = self.run(&format!("upgrade --to {} --yes --detach", to.0), "");
             for command in ["upgrade pause", "upgrade resume", "upgrade abort"] {
                 self.run(command, "");
             }
         });
-        let said = self.run(&format!("upgrade --to {} --yes --soak 0 --retry", to.0), "the upgrade is done");
+        said += &self.run(&format!("upgrade --to {} --yes --soak 0 --retry", to.0), "the upgrade is done");
         self.follow_advice_and_restart(&said, to);
     }
 
