@@ -68,8 +68,10 @@ public class Soak {
             case "read" -> read(words[1]);
             case "plant-quota" -> setQuota(new ClientQuotaEntity(Map.of("client-id", "planted")));
             case "plant-loss" -> {
-                var first = Map.of(new TopicPartition(TOPIC, 0), RecordsToDelete.beforeOffset(20));
-                admin.deleteRecords(first).all().get();
+                // The first records may all be of the producer that has started first.
+                var partition = new TopicPartition(TOPIC, 0);
+                var end = admin.listOffsets(Map.of(partition, OffsetSpec.latest())).partitionResult(partition).get();
+                admin.deleteRecords(Map.of(partition, RecordsToDelete.beforeOffset(end.offset() / 2))).all().get();
             }
             default -> throw new IllegalArgumentException(words[0]);
         }
