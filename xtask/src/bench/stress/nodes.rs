@@ -28,7 +28,8 @@ const C1: &str = "-XX:TieredStopAtLevel=1";
 /// Leaders move only because of a situation, and a query of a topic does not create it.
 const PROPERTIES: &str = "auto.leader.rebalance.enable=false\nauto.create.topics.enable=false\n";
 /// The keys in which kafka-node differs from its defaults.
-const KEYS: &str = "[actions]\ntake-out = \"act\"\n[reboot]\nsettle = \"5s\"\n";
+const KEYS: &str = "[reboot]\nsettle = \"5s\"\n";
+const TAKES_OUT: &str = "[actions]\ntake-out = \"act\"\n";
 /// What all situations change, for [`crate::bench::print_changes`].
 pub const CHANGES: [&str; 3] = [KEYS, PROPERTIES, C1];
 /// `max.connections` of the brokers with an external ensemble.
@@ -74,13 +75,15 @@ pub enum Setup {
     UsualTimeout,
     /// The data of the quorum member and the state of kafka-node are on the broker's disk.
     OneDisk,
+    /// kafka-node stops a broker whose disk is slow, which by default it only reports.
+    TakesOut,
 }
 
 impl Setup {
     /// The directory of these two, below that of the node.
     fn state_prefix(self) -> &'static str {
         match self {
-            Setup::Default | Setup::UsualTimeout => "",
+            Setup::Default | Setup::UsualTimeout | Setup::TakesOut => "",
             Setup::OneDisk => "disk/",
         }
     }
@@ -203,6 +206,7 @@ impl<'a> Nodes<'a> {
     fn configuration(&self, fetched: &Fetched) -> String {
         let own = format!("{}/{{node}}", self.dir.display());
         let prefix = self.setup.state_prefix();
+        let actions = if self.setup == Setup::TakesOut { TAKES_OUT } else { "" };
         // With an option for class data sharing, kafka-node creates no archives in the middle of a measurement.
         let options = format!("jvm_options = [\"{C1}\", \"-Xshare:auto\"]");
         let member = format!("data_dir = \"{own}/{prefix}member\"\nheap = \"{}\"\n{options}", HEAPS.0);
@@ -225,7 +229,7 @@ impl<'a> Nodes<'a> {
             r#"{nodes}{quorum}
 [java]
 home = "{java}"
-{KEYS}[paths]
+{KEYS}{actions}[paths]
 runtime_dir = "{own}/run"
 state_dir = "{own}/{prefix}state"
 cache_dir = "{own}/cache"

@@ -94,7 +94,10 @@ pub const SITUATIONS: [Situation; 24] = [
     outage("dead-leader", "the active controller's machine vanishes", KRAFT, (150, 45), dead_leader),
     situation("all-disks-fill", "all disks fill", BOTH, (180, 120), all_disks_fill),
     // It follows a final situation, so the watchdog has its whole budget.
-    situation("sick-disk", "a disk with 5 writes a second, under three replicas", BOTH, (60, 45), sick_disk),
+    Situation {
+        setup: Setup::TakesOut,
+        ..situation("sick-disk", "a disk with 5 writes a second, and take-out acts", BOTH, (60, 45), sick_disk)
+    },
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
     situation("certificate", "starts after ZooKeeper got a key of P-521", TLS, START, certificate),
