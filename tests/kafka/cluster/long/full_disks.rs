@@ -32,6 +32,9 @@ const ROOM: u64 = 360_000_000;
 const LIMIT: Duration = Duration::from_secs(600);
 /// Without a brake, the waiting producers would fill a released reserve several times in this time.
 const HOLD: Duration = Duration::from_secs(20);
+/// Without the second compiler, Java decrypts only 7 MB of AES-GCM a second, and six times as much of this. Beside other
+/// tests the flood would leave the broker no time to answer its supervisor.
+const QUICK_CIPHER: &str = "kafka.properties.'ssl.cipher.suites' = 'TLS_CHACHA20_POLY1305_SHA256'";
 const SWITCH_OFF: &str = "watchdog off --cluster --because test";
 const OWN_QUOTAS: [&str; 3] = [
     "client-id shipper producer_byte_rate 30000000",
@@ -45,6 +48,7 @@ fn a_secured_node_brakes_its_producers_and_is_rescued_without_the_brake() {
     let bed = kraft_bed("127.0.231", 1, KAFKA_4, "combined = true\nquorum = 'dynamic'");
     securing::set_key(&bed);
     securing::create_bundles(&bed);
+    past::drop_in(&bed, "cipher", QUICK_CIPHER);
     past::configure(&bed);
     let mut story = start(bed, None);
     let past = Past::create(&story.bed);

@@ -48,7 +48,7 @@ pub fn configure(bed: &Bed) {
     drop_in(bed, "past", &format!("[kafka.properties]\n{lines}"));
 }
 
-fn drop_in(bed: &Bed, name: &str, text: &str) {
+pub fn drop_in(bed: &Bed, name: &str, text: &str) {
     fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
     fs::write(bed.config().with_file_name(format!("conf.d/{name}.toml")), text).expect("a drop-in");
 }
