@@ -34,7 +34,8 @@ pub fn servers(bed: &Bed, port: u16) -> Vec<String> {
 
 pub fn java() -> Command {
     let mut java = Command::new(format!("{}/bin/java", provided(JAVA_17)));
-    java.args(["-XX:TieredStopAtLevel=1", "-Xmx128m", "-cp"]).arg(provided("KAFKA_NODE_TEST_KAFKA_3_HOME") + "/libs/*");
+    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m"]);
+    java.arg("-cp").arg(provided("KAFKA_NODE_TEST_KAFKA_3_HOME") + "/libs/*");
     java
 }
 
