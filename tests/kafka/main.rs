@@ -4,7 +4,8 @@
 //! `cluster::long` run with `--long`.
 //!
 //! A module `variants` has tests that repeat the path of another test with another release of Kafka, another kind of
-//! quorum or more nodes. They run only with `--only variants`, and before a release.
+//! quorum or more nodes, or that meet a rare fault or setup. They run only with `--only variants`: each week, and before
+//! a release.
 
 mod budget;
 #[allow(dead_code)] // each test program needs a part of it

@@ -189,34 +189,6 @@ fn what_cannot_be_undone_needs_a_variable_and_reaches_no_host_without_it() {
 }
 
 #[test]
-fn what_kafka_refuses_on_one_host_reaches_no_host() {
-    let config = json!({ "kafka": { "properties": { "num.io.threads": "eight" } } });
-    let variables = json!({ "kafka_node_config": config, "kafka_node_allow_irreversible": true }).to_string();
-    for running in [&["k1", "k2", "k3"][..], &[]] {
-        let (dir, failure) = play("configure", running, &["--extra-vars", &variables]);
-        assert!(failure.contains("No host got the new configuration. setting-refused: a; b."), "{failure}");
-        let files = fs::read_dir(dir.path()).expect("a directory").flatten().map(|file| file.file_name());
-        assert_eq!(files.filter(|name| name.to_string_lossy().contains(".toml")).count(), 0);
-        assert_eq!(dir.path().join("k3.kafka").exists(), running.is_empty());
-    }
-}
-
-#[test]
-fn a_run_for_one_host_is_refused_only_if_the_configuration_has_changed() {
-    let run = |dir, running: &[&str], option: &str| {
-        let config = json!({ "kafka": { "jvm_options": [option] } });
-        let variables = json!({ "kafka_node_config": config });
-        play_in(dir, "configure", running, &["--limit=k2", "--extra-vars", &variables.to_string()])
-    };
-    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), &[], "-Xss1m");
-    assert_eq!(failure, "");
-    let (dir, failure) = run(dir, &["k2"], "-Xss1m");
-    assert_eq!(failure, "");
-    let (_, failure) = run(dir, &["k2"], "-Xss2m");
-    assert!(failure.contains("The configuration has changed."), "{failure}");
-}
-
-#[test]
 fn only_a_new_cluster_must_choose_between_certificates_and_plaintext() {
     let [limit, undecided] = ["--limit=k2", "--extra-vars=kafka_node_plaintext=false"];
     let (dir, failure) = play("configure", &[], &[limit, undecided]);
@@ -257,94 +229,128 @@ fn the_role_waits_for_a_silent_node_but_does_not_retry_a_refusal() {
     assert_eq!(calls(&dir), ["k2 apply --dry-run --json"; 2]);
 }
 
-#[test]
-fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
-    let run = |dir, config: serde_json::Value| {
-        let hosts = json!(["k2"]);
-        let variables =
-            json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_staying": hosts });
-        play_in(dir, "configure", &[], &["--limit=k2", "--extra-vars", &variables.to_string()])
-    };
-    let (dir, failure) = run(tempfile::tempdir().expect("a directory"), json!({ "cluster": { "id": "<your id>" } }));
-    assert!(failure.contains("Give the cluster its own id"), "{failure}");
-    let (dir, failure) = run(dir, json!({}));
-    assert!(failure.contains("Kafka 4 needs cluster.id in kafka_node_config: it is not set"), "{failure}");
+mod variants {
+    use super::*;
 
-    let file = dir.path().join("k2.toml");
-    let text = || fs::read_to_string(&file).expect("the file");
-    let migrated = kafka_node::config::rewritten("k2.toml", &text(), "orders").expect("what setup writes");
-    fs::write(&file, &migrated).expect("written");
-    let (dir, failure) = run(dir, json!({}));
-    assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
-
-    let (dir, failure) = run(dir, json!({ "cluster": { "id": "other" } }));
-    assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
-
-    let (dir, failure) = run(dir, json!({ "cluster": { "id": "orders" } }));
-    assert_eq!(failure, "");
-    assert_eq!(calls(&dir).last().expect("a call"), "k2 setup --json --yes --kafka 4.4.0");
-}
-
-#[test]
-fn the_role_makes_and_copies_bundles_once_adds_a_node_and_makes_no_second_authority() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let at = |name: &str| dir.path().join(name);
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_kafka-node"), at("kafka-node")).expect("a link");
-    let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": "bundles" } }]);
-    let environment = json!({ "PATH": "{{ playbook_dir }}:/usr/bin:/bin" });
-    let play = json!([{ "hosts": "kafka", "any_errors_fatal": true, "gather_facts": false, "environment": environment, "tasks": tasks }]);
-    fs::write(at("play.yml"), play.to_string()).expect("written");
-    let run = |hosts: serde_json::Value, certs: &str, limit: &str| {
-        fs::write(at("inventory.json"), json!({ "kafka": { "hosts": hosts } }).to_string()).expect("written");
-        let variables = json!({
-            "ansible_python_interpreter": "{{ ansible_playbook_python }}",
-            "kafka_node_certs": certs,
-            "kafka_node_config": { "security": { "bundle": at("hosts/{node}") } },
-            "kafka_node_owner": { "user": nix::unistd::getuid().to_string(), "group": nix::unistd::getgid().to_string() },
-        });
-        let mut ansible = Command::new("ansible-playbook");
-        ansible.args([
-            "--connection=local",
-            "--inventory=inventory.json",
-            "play.yml",
-            "--diff",
-            "-vvv",
-            "--limit",
-            limit,
-        ]);
-        ansible.args(["--extra-vars", &variables.to_string()]).current_dir(dir.path()).env("HOME", dir.path());
-        ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
-        let said = ansible.stdin(Stdio::null()).output().expect("Ansible");
-        (said.status.success(), String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
-    };
-    let read = |name: &str| fs::read(at(name)).expect(name);
-    let (is_done, said) = run(json!({ "k1": { "kafka_node_id": 1 } }), "certs", "all");
-    assert!(is_done && !said.contains(String::from_utf8_lossy(&read("hosts/k1/store.password")).trim()), "{said}");
-
-    // The first host runs the command, so nothing changes for k1.
-    let both =
-        json!({ "k0": { "kafka_node_id": 2, "kafka_node_entry": { "name": "new" } }, "k1": { "kafka_node_id": 1 } });
-    let (is_done, said) = run(both.clone(), "certs", "all");
-    assert!(is_done && said.lines().any(|line| line.starts_with("k1 ") && line.contains("changed=0")), "{said}");
-    assert_eq!(read("hosts/new/keystore.p12"), read("certs/new/keystore.p12"));
-    assert_eq!(read("hosts/new/kafka.login"), read("hosts/k1/kafka.login"));
-
-    fs::remove_dir_all(at("hosts/new")).expect("removed");
-    let (is_done, said) = run(both.clone(), "lost", "k0");
-    assert!(!is_done && said.contains("only a run for all hosts") && !at("lost").exists(), "{said}");
-
-    fs::write(at("k1.toml"), "node = [{ name = 'k1', id = 1 }, { name = 'new', id = 2 }]").expect("written");
-    for (verb, refusal) in [("renew", "is newer than"), ("passwords", "is not from")] {
-        let change = format!("cp -r certs before-{verb} && ./kafka-node --config k1.toml cert {verb}");
-        assert!(Command::new("sh").args(["-c", &change]).current_dir(&dir).output().expect("a shell").status.success());
-        let (is_done, said) = run(both.clone(), "certs", "k1");
-        assert!(is_done, "{said}");
-        let (is_done, said) = run(both.clone(), &format!("before-{verb}"), "k1");
-        assert!(!is_done && said.contains(refusal), "{said}");
+    #[test]
+    fn what_kafka_refuses_on_one_host_reaches_no_host() {
+        let config = json!({ "kafka": { "properties": { "num.io.threads": "eight" } } });
+        let variables = json!({ "kafka_node_config": config, "kafka_node_allow_irreversible": true }).to_string();
+        for running in [&["k1", "k2", "k3"][..], &[]] {
+            let (dir, failure) = play("configure", running, &["--extra-vars", &variables]);
+            assert!(failure.contains("No host got the new configuration. setting-refused: a; b."), "{failure}");
+            let files = fs::read_dir(dir.path()).expect("a directory").flatten().map(|file| file.file_name());
+            assert_eq!(files.filter(|name| name.to_string_lossy().contains(".toml")).count(), 0);
+            assert_eq!(dir.path().join("k3.kafka").exists(), running.is_empty());
+        }
     }
-    assert_eq!(read("hosts/k1/kafka.login"), read("certs/k1/kafka.login"));
-    assert_eq!(read("hosts/k1/keystore.p12"), read("certs/k1/keystore.p12"));
 
-    let (is_done, said) = run(both, "lost", "all");
-    assert!(!is_done && said.contains("Restore that directory") && !at("lost").exists(), "{said}");
+    #[test]
+    fn a_run_for_one_host_is_refused_only_if_the_configuration_has_changed() {
+        let run = |dir, running: &[&str], option: &str| {
+            let config = json!({ "kafka": { "jvm_options": [option] } });
+            let variables = json!({ "kafka_node_config": config });
+            play_in(dir, "configure", running, &["--limit=k2", "--extra-vars", &variables.to_string()])
+        };
+        let (dir, failure) = run(tempfile::tempdir().expect("a directory"), &[], "-Xss1m");
+        assert_eq!(failure, "");
+        let (dir, failure) = run(dir, &["k2"], "-Xss1m");
+        assert_eq!(failure, "");
+        let (_, failure) = run(dir, &["k2"], "-Xss2m");
+        assert!(failure.contains("The configuration has changed."), "{failure}");
+    }
+
+    #[test]
+    fn the_hosts_download_kafka_4_and_the_inventory_must_have_their_id() {
+        let run = |dir, config: serde_json::Value| {
+            let hosts = json!(["k2"]);
+            let variables =
+                json!({ "kafka_node_kafka": "4.4.0", "kafka_node_config": config, "kafka_node_staying": hosts });
+            play_in(dir, "configure", &[], &["--limit=k2", "--extra-vars", &variables.to_string()])
+        };
+        let (dir, failure) =
+            run(tempfile::tempdir().expect("a directory"), json!({ "cluster": { "id": "<your id>" } }));
+        assert!(failure.contains("Give the cluster its own id"), "{failure}");
+        let (dir, failure) = run(dir, json!({}));
+        assert!(failure.contains("Kafka 4 needs cluster.id in kafka_node_config: it is not set"), "{failure}");
+
+        let file = dir.path().join("k2.toml");
+        let text = || fs::read_to_string(&file).expect("the file");
+        let migrated = kafka_node::config::rewritten("k2.toml", &text(), "orders").expect("what setup writes");
+        fs::write(&file, &migrated).expect("written");
+        let (dir, failure) = run(dir, json!({}));
+        assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
+
+        let (dir, failure) = run(dir, json!({ "cluster": { "id": "other" } }));
+        assert!(failure.contains("Set cluster: {id: 'orders'}") && text() == migrated, "{failure}");
+
+        let (dir, failure) = run(dir, json!({ "cluster": { "id": "orders" } }));
+        assert_eq!(failure, "");
+        assert_eq!(calls(&dir).last().expect("a call"), "k2 setup --json --yes --kafka 4.4.0");
+    }
+
+    #[test]
+    fn the_role_makes_and_copies_bundles_once_adds_a_node_and_makes_no_second_authority() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let at = |name: &str| dir.path().join(name);
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_kafka-node"), at("kafka-node")).expect("a link");
+        let tasks = json!([{ "import_role": { "name": "kafka_node", "tasks_from": "bundles" } }]);
+        let environment = json!({ "PATH": "{{ playbook_dir }}:/usr/bin:/bin" });
+        let play = json!([{ "hosts": "kafka", "any_errors_fatal": true, "gather_facts": false, "environment": environment, "tasks": tasks }]);
+        fs::write(at("play.yml"), play.to_string()).expect("written");
+        let run = |hosts: serde_json::Value, certs: &str, limit: &str| {
+            fs::write(at("inventory.json"), json!({ "kafka": { "hosts": hosts } }).to_string()).expect("written");
+            let variables = json!({
+                "ansible_python_interpreter": "{{ ansible_playbook_python }}",
+                "kafka_node_certs": certs,
+                "kafka_node_config": { "security": { "bundle": at("hosts/{node}") } },
+                "kafka_node_owner": { "user": nix::unistd::getuid().to_string(), "group": nix::unistd::getgid().to_string() },
+            });
+            let mut ansible = Command::new("ansible-playbook");
+            ansible.args([
+                "--connection=local",
+                "--inventory=inventory.json",
+                "play.yml",
+                "--diff",
+                "-vvv",
+                "--limit",
+                limit,
+            ]);
+            ansible.args(["--extra-vars", &variables.to_string()]).current_dir(dir.path()).env("HOME", dir.path());
+            ansible.env("ANSIBLE_ROLES_PATH", format!("{ANSIBLE}/roles")).env("ANSIBLE_REMOTE_TMP", dir.path());
+            let said = ansible.stdin(Stdio::null()).output().expect("Ansible");
+            (said.status.success(), String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
+        };
+        let read = |name: &str| fs::read(at(name)).expect(name);
+        let (is_done, said) = run(json!({ "k1": { "kafka_node_id": 1 } }), "certs", "all");
+        assert!(is_done && !said.contains(String::from_utf8_lossy(&read("hosts/k1/store.password")).trim()), "{said}");
+
+        // The first host runs the command, so nothing changes for k1.
+        let both = json!({ "k0": { "kafka_node_id": 2, "kafka_node_entry": { "name": "new" } }, "k1": { "kafka_node_id": 1 } });
+        let (is_done, said) = run(both.clone(), "certs", "all");
+        assert!(is_done && said.lines().any(|line| line.starts_with("k1 ") && line.contains("changed=0")), "{said}");
+        assert_eq!(read("hosts/new/keystore.p12"), read("certs/new/keystore.p12"));
+        assert_eq!(read("hosts/new/kafka.login"), read("hosts/k1/kafka.login"));
+
+        fs::remove_dir_all(at("hosts/new")).expect("removed");
+        let (is_done, said) = run(both.clone(), "lost", "k0");
+        assert!(!is_done && said.contains("only a run for all hosts") && !at("lost").exists(), "{said}");
+
+        fs::write(at("k1.toml"), "node = [{ name = 'k1', id = 1 }, { name = 'new', id = 2 }]").expect("written");
+        for (verb, refusal) in [("renew", "is newer than"), ("passwords", "is not from")] {
+            let change = format!("cp -r certs before-{verb} && ./kafka-node --config k1.toml cert {verb}");
+            assert!(
+                Command::new("sh").args(["-c", &change]).current_dir(&dir).output().expect("a shell").status.success()
+            );
+            let (is_done, said) = run(both.clone(), "certs", "k1");
+            assert!(is_done, "{said}");
+            let (is_done, said) = run(both.clone(), &format!("before-{verb}"), "k1");
+            assert!(!is_done && said.contains(refusal), "{said}");
+        }
+        assert_eq!(read("hosts/k1/kafka.login"), read("certs/k1/kafka.login"));
+        assert_eq!(read("hosts/k1/keystore.p12"), read("certs/k1/keystore.p12"));
+
+        let (is_done, said) = run(both, "lost", "all");
+        assert!(!is_done && said.contains("Restore that directory") && !at("lost").exists(), "{said}");
+    }
 }

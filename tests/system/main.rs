@@ -2,7 +2,7 @@
 //! Node.js, firewalld and ufw. Some of these tests need root.
 //!
 //! `cargo test` leaves this program out. `cargo xtask test` installs what it needs and runs it. A test fails if its
-//! program is missing.
+//! program is missing. The tests in a module `variants` run only with `--only variants`.
 
 mod ansible;
 #[allow(dead_code)] // each test program needs a part of it

@@ -9,7 +9,7 @@ use crate::process;
 use crate::suite::real_tests_alone;
 use crate::task::{self, Task, name};
 
-const TEST: &str = "cluster::long::soak::a_cluster_keeps_its_promises_through_seeded_faults";
+const TEST: &str = "cluster::long::soak::variants::a_cluster_keeps_its_promises_through_seeded_faults";
 
 #[derive(Debug, clap::Args)]
 pub struct Options {

@@ -26,13 +26,13 @@ use crate::{demo, files, package, policy, testbed};
 use job::{Finished, Job};
 use results::Counts;
 
-/// The optimised simulation. It has a build directory of its own, so it is built beside the other steps.
+/// The optimised simulation.
 const SIM: [&str; 4] = ["--package", "kafka-node-sim", "--profile", "fast"];
 /// The share of their schedules that the simulations run in the step `sim`.
 const SIM_PERCENT: &str = "10";
 /// The module of the program `kafka` with the long tests.
 const LONG: &str = "cluster::long::";
-/// The modules of the program `kafka` whose tests repeat another test with another release, quorum or size.
+/// The modules of the programs `kafka` and `system` whose tests run each week and before a release.
 const VARIANTS: &str = "::variants::";
 
 /// A release between the oldest and the newest one with ZooKeeper, from which one upgrade starts.
@@ -80,13 +80,11 @@ enum Step {
     System,
     /// The demo of the README
     Demo,
-    /// Build the last release of kafka-node from its commit, unless it is in the cache (only with --all, or if named)
-    LastRelease,
     /// Real ZooKeeper servers, brokers, controllers and some whole clusters; with --all, also the long tests
     Kafka,
     /// Only the long tests (runs only if named, or with --long)
     Long,
-    /// Tests on real clusters with other releases of Kafka and other kinds of quorum (runs only if named)
+    /// Other releases of Kafka, other kinds of quorum, rare faults and setups, and the soak (runs only if named)
     Variants,
     /// cargo clippy; warnings are errors
     Clippy,
@@ -94,7 +92,7 @@ enum Step {
     Package,
     /// One node under systemd in a container: start, kill -9, stop (needs root; only with --all, or if named)
     Bed,
-    /// The simulations, with a tenth of their schedules
+    /// The simulations, with a tenth of their schedules (runs only if named)
     Sim,
     /// The simulations with all schedules (runs only if named)
     Schedules,
@@ -104,9 +102,9 @@ impl Step {
     fn runs_unnamed(self, all: bool) -> bool {
         match self {
             Step::Fetch | Step::Fmt | Step::Build | Step::Test | Step::Kafka => true,
-            Step::Policy | Step::System | Step::Demo | Step::Clippy | Step::Package | Step::Sim => true,
-            Step::LastRelease | Step::Bed => all,
-            Step::Long | Step::Variants | Step::Schedules => false,
+            Step::Policy | Step::System | Step::Demo | Step::Clippy | Step::Package => true,
+            Step::Bed => all,
+            Step::Long | Step::Variants | Step::Sim | Step::Schedules => false,
         }
     }
 }
@@ -119,10 +117,10 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
     let mut suite = Suite { all: options.all, alone: only.is_some(), built: options.built, ..Suite::new(task) };
     let command = if options.all { "cargo xtask test --all" } else { "cargo xtask test" };
     let done = run_all(task, command, steps.map(|step| (name(&step), step)), |step| {
-        // The build needs none of the downloads. The simulations use the processor time that the other steps leave.
+        // The build needs none of the downloads. Clippy uses the processor time that the other steps leave.
         if step == Step::Fetch && only.is_none() {
             suite.start_early(Step::Build, &mut build_all(task))?;
-            suite.start_early(Step::Sim, &mut simulations(task, SIM_PERCENT))?;
+            suite.start_early(Step::Clippy, &mut job::at_lowest_priority(&clippy(task)))?;
         }
         suite.perform_and_sweep(step)
     });
@@ -267,7 +265,6 @@ impl<'a> Suite<'a> {
                 }
                 return package::rehearse(task, &task.target.join("debug/kafka-node"));
             }
-            Step::LastRelease => return Ok(last_release(task)?.display().to_string()),
             Step::Kafka if self.all => return self.on_kafka(step, &["--skip", VARIANTS]),
             Step::Kafka => return self.on_kafka(step, &["--skip", VARIANTS, "--skip", LONG]),
             Step::Long => return self.on_kafka(step, &["--skip", VARIANTS, LONG]),
@@ -292,17 +289,18 @@ impl<'a> Suite<'a> {
         // `cargo test` does not build the examples when tests are named.
         process::run(&mut build_programs(self.task))?;
         let mut command = tests(self.task, &["--workspace", "--bin", "xtask", "--test", "system"]);
-        command.envs(self.variables()?);
+        command.args(["--skip", VARIANTS]).envs(self.variables()?);
         self.follow(step, &mut command)
     }
 
     /// Runs tests of the program `kafka`. Each test has a thread, and waits there for its share of the program's JVMs.
     fn on_kafka(&mut self, step: Step, filter: &[&str]) -> Result<String> {
-        let mut command = tests(self.task, &["--workspace", "--test", "kafka"]);
+        let system: &[&str] = if step == Step::Variants { &["--test", "system"] } else { &[] };
+        let mut command = tests(self.task, &[&["--workspace", "--test", "kafka"], system].concat());
         command.args(["--test-threads", "256"]).args(filter);
         command.envs(self.variables()?).env("KAFKA_NODE_TEST_WAITS", self.file(step, "waits"));
-        if self.all || step != Step::Kafka {
-            // Without that program, only the test that needs it fails.
+        if step == Step::Variants {
+            // Without that program, only the tests that need it fail.
             match last_release(self.task) {
                 Ok(program) => _ = command.env("KAFKA_NODE_TEST_LAST_RELEASE", program),
                 Err(failure) => self.task.print(format!("last release: {failure:#}")),
@@ -312,7 +310,6 @@ impl<'a> Suite<'a> {
         if !self.alone {
             // cargo locks the target directory until the tests run, and must not wait for a job without priority.
             job.wait_for("Running")?;
-            self.start_early(Step::Clippy, &mut job::at_lowest_priority(&clippy(self.task)))?;
             self.start_early(Step::Package, &mut job::at_lowest_priority(&packages()?))?;
         }
         self.judge(step, &job.follow(io::stdout())?)
@@ -396,9 +393,12 @@ fn tests(task: &Task, targets: &[&str]) -> Command {
     command
 }
 
+/// It has a target directory of its own, so no other step waits for its lock.
 fn clippy(task: &Task) -> Command {
     add_component("clippy", "clippy");
-    cargo(task, &["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])
+    let mut command = cargo(task, &["clippy", "--workspace", "--all-targets", "--target-dir"]);
+    command.arg(task.target.join("clippy")).args(["--", "-D", "warnings"]);
+    command
 }
 
 /// The step `package` in a process of its own, so that it can have another priority.
@@ -410,7 +410,9 @@ fn packages() -> Result<Command> {
 
 /// Runs the simulations with this share of their schedules.
 fn simulations(task: &Task, percent: &str) -> Command {
-    job::at_lowest_priority(optimised_simulation(task).env("KAFKA_NODE_SIM_PERCENT", percent))
+    let mut command = optimised_simulation(task);
+    command.env("KAFKA_NODE_SIM_PERCENT", percent);
+    command
 }
 
 /// Runs the tests of the simulation. An overflow in a decision fails them.

@@ -46,14 +46,18 @@ use super::bed::{Bed, pid_of, waits_for};
 use super::{JAVA_11, JAVA_17, START, STOP, assert_nothing_left, ready, stop_all_cleanly};
 use crate::budget;
 
-#[test]
-fn three_nodes_come_late_show_their_view_and_lose_their_quorum() {
-    budget::take(6, 90);
-    let mut bed = Bed::new(view::NET, 3, JAVA_11, view::SETTINGS);
-    a_node_alone_serves_once_the_others_come(&mut bed);
-    view::shows_what_is_wounded_and_an_election_gives_leadership_back(&mut bed);
-    a_node_outlives_the_loss_of_the_others(&mut bed);
-    view::is_unread_without_servers(&bed);
+mod variants {
+    use super::*;
+
+    #[test]
+    fn three_nodes_come_late_show_their_view_and_lose_their_quorum() {
+        budget::take(6, 90);
+        let mut bed = Bed::new(view::NET, 3, JAVA_11, view::SETTINGS);
+        a_node_alone_serves_once_the_others_come(&mut bed);
+        view::shows_what_is_wounded_and_an_election_gives_leadership_back(&mut bed);
+        a_node_outlives_the_loss_of_the_others(&mut bed);
+        view::is_unread_without_servers(&bed);
+    }
 }
 
 fn a_node_alone_serves_once_the_others_come(bed: &mut Bed) {

@@ -146,23 +146,27 @@ fn one_node_keeps_its_records_in_a_directory_and_never_outlives_the_command() {
     laptop.await_no_process();
 }
 
-#[test]
-fn three_nodes_show_a_crash_and_leave_only_the_release() {
-    budget::take(4, 80);
-    let mut laptop = Laptop::new();
-    laptop.start("--port 29020 --kafka kafka.tgz --nodes 3");
-    laptop.expect(&laptop.printed_command("kafka-node verify"), 0, "kafkanode3");
-    laptop.expect(&laptop.printed_command("kill"), 0, "");
-    laptop.until("the crash", || {
-        laptop.printed().lines().any(|it| it.starts_with("kafkanode3: ") && it.contains("SIGKILL"))
-    });
-    laptop.expect("kafka-node status --cluster --wait 3m", 0, "");
+mod variants {
+    use super::*;
 
-    // The JVM of a killed supervisor keeps running, and must stop too.
-    laptop.expect("kill -9 $(cat .cache/kafka-node/try/port-29020/kafkanode2/state/supervisor.lock)", 0, "");
-    laptop.until("the exit", || laptop.printed().contains("kafkanode2: kafka-node has exited"));
-    assert_eq!(laptop.stop(Signal::SIGINT), Some(0), "{}", laptop.printed());
-    laptop.await_no_process();
-    assert!(!laptop.path(".cache/kafka-node/try/port-29020").exists());
-    assert!(laptop.path(".cache/kafka-node/try/kafka-4.4.0/libs").exists());
+    #[test]
+    fn three_nodes_show_a_crash_and_leave_only_the_release() {
+        budget::take(4, 80);
+        let mut laptop = Laptop::new();
+        laptop.start("--port 29020 --kafka kafka.tgz --nodes 3");
+        laptop.expect(&laptop.printed_command("kafka-node verify"), 0, "kafkanode3");
+        laptop.expect(&laptop.printed_command("kill"), 0, "");
+        laptop.until("the crash", || {
+            laptop.printed().lines().any(|it| it.starts_with("kafkanode3: ") && it.contains("SIGKILL"))
+        });
+        laptop.expect("kafka-node status --cluster --wait 3m", 0, "");
+
+        // The JVM of a killed supervisor keeps running, and must stop too.
+        laptop.expect("kill -9 $(cat .cache/kafka-node/try/port-29020/kafkanode2/state/supervisor.lock)", 0, "");
+        laptop.until("the exit", || laptop.printed().contains("kafkanode2: kafka-node has exited"));
+        assert_eq!(laptop.stop(Signal::SIGINT), Some(0), "{}", laptop.printed());
+        laptop.await_no_process();
+        assert!(!laptop.path(".cache/kafka-node/try/port-29020").exists());
+        assert!(laptop.path(".cache/kafka-node/try/kafka-4.4.0/libs").exists());
+    }
 }

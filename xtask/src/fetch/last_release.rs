@@ -35,7 +35,7 @@ fn require_commit(root: &Path) -> Result<()> {
     let found = process::output(Command::new("git").args(["cat-file", "-e", COMMIT]).current_dir(root));
     found.map(drop).with_context(|| {
         format!(
-            "the long tests build the last release from the commit {COMMIT}, but git does not find it in {}: \
+            "the variants and the soak build the last release from the commit {COMMIT}, but git does not find it in {}: \
              in a shallow clone run `git fetch --unshallow`; in place of a source archive use a clone",
             root.display()
         )

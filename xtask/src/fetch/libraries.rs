@@ -13,8 +13,8 @@ use anyhow::{Context, Result};
 use crate::task::Task;
 use crate::{files, process};
 
-/// The profiles in which the tests are built.
-const PROFILES: [&str; 2] = ["debug", "fast"];
+/// The directories in which the tests are built, and in which clippy checks them.
+const PROFILES: [&str; 2] = ["debug", "clippy/debug"];
 
 /// Replaces `place` by a target directory with only the libraries, and with the class data archives of the tests.
 pub fn keep(task: &Task, place: &Path) -> Result<()> {

@@ -15,16 +15,18 @@ fn is_input(work: &Work, path: &str) -> bool {
         // cargo reads the manifests of the whole workspace.
         [.., "Cargo.toml"] => true,
         ["CONTRIBUTING.md"] | ["docs", "development", ..] | [".ci" | ".github", ..] => false,
-        ["core", "tests", ..] | ["tests", "functions" | "system", ..] => false,
+        ["core", "tests", ..] | ["tests", "functions", ..] => false,
         ["tests", "sim", ..] => matches!(work, Work::Schedules),
-        ["tests", "kafka", ..] => matches!(work, Work::Variants),
+        ["tests", "kafka" | "system", ..] => matches!(work, Work::Variants),
         ["tests", "support" | "stores", ..] | ["tests", "processes", "probes", ..] => {
             matches!(work, Work::Variants | Work::Emulate)
         }
         ["tests", "processes", ..] => matches!(work, Work::Emulate),
         ["README.md" | "CHANGELOG.md"] => matches!(work, Work::Package(..) | Work::Centos7 | Work::Bed { .. }),
         ["xtask", "testbed", ..] | ["xtask", "src", "testbed" | "testbed.rs", ..] => matches!(work, Work::Bed { .. }),
-        ["ansible", ..] => work.scenarios().iter().any(|(name, ..)| *name == "ansible"),
+        ["ansible", ..] => {
+            matches!(work, Work::Variants) || work.scenarios().iter().any(|(name, ..)| *name == "ansible")
+        }
         _ => true,
     }
 }
@@ -59,7 +61,8 @@ mod tests {
         assert_eq!(readers("tests/kafka/main.rs")?, ["variants"]);
         assert_eq!(readers("tests/support/fake_jvm.rs")?, ["emulated", "variants"]);
         assert_eq!(readers("docs/development/testing.md")?, [""; 0]);
-        assert_eq!(readers("ansible/site.yml")?.len(), 1);
+        assert_eq!(readers("tests/system/ansible.rs")?, ["variants"]);
+        assert_eq!(readers("ansible/site.yml")?.len(), 2);
         let beds = parts::all()?.into_iter().filter(|part| !part.work.scenarios().is_empty());
         assert_eq!(readers("xtask/testbed/machine.sh")?, beds.map(|part| part.name).collect::<Vec<_>>());
         Ok(())

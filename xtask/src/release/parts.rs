@@ -57,7 +57,7 @@ impl fmt::Display for Work {
             Work::Package(Family::Deb, arch) => write!(f, "build the .deb for {arch}"),
             Work::Centos7 => write!(f, "run the RPM's program on the glibc of CentOS 7, with Java 11 and Kafka 2.6"),
             Work::Emulate => write!(f, "test the binary for aarch64 under emulation"),
-            Work::Variants => write!(f, "the variants of the long tests on real clusters"),
+            Work::Variants => write!(f, "the variants of the tests on real clusters and of the Ansible role"),
             Work::Schedules => write!(f, "the simulations with all schedules"),
             Work::Bed { settings, scenarios, .. } => {
                 let names: Vec<&str> = scenarios.iter().map(|(name, ..)| *name).collect();

@@ -116,17 +116,17 @@ fn finish_drain(bed: &Bed, before: &[u64]) {
     assert_eq!(sizes(bed, &["kafka-b"]), before);
 }
 
-#[test]
-fn a_drain_survives_a_kill_of_all_nodes_with_zookeeper() {
-    budget::take(4, 100);
-    let net = "127.0.176";
-    let mut bed = bed(net, JAVA_11);
-    let before = kill_all_during_a_drain(&mut bed, net);
-    finish_drain(&bed, &before);
-}
-
 mod variants {
     use super::*;
+
+    #[test]
+    fn a_drain_survives_a_kill_of_all_nodes_with_zookeeper() {
+        budget::take(4, 100);
+        let net = "127.0.176";
+        let mut bed = bed(net, JAVA_11);
+        let before = kill_all_during_a_drain(&mut bed, net);
+        finish_drain(&bed, &before);
+    }
 
     #[test]
     fn a_drain_survives_a_kill_of_all_nodes_with_kraft() {

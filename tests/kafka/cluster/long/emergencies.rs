@@ -297,14 +297,14 @@ fn stuck_partitions(mut bed: Bed, net: &str) {
     support(&bed, "stopped.tar");
 }
 
-#[test]
-fn kraft_names_stuck_partitions() {
-    budget::take(2, 150);
-    stuck_partitions(combined("127.0.183", 1, "KAFKA_NODE_TEST_KAFKA_4_HOME"), "127.0.183");
-}
-
 mod variants {
     use super::*;
+
+    #[test]
+    fn kraft_names_stuck_partitions() {
+        budget::take(2, 150);
+        stuck_partitions(combined("127.0.183", 1, "KAFKA_NODE_TEST_KAFKA_4_HOME"), "127.0.183");
+    }
 
     #[test]
     fn kraft_says_why_replicas_do_not_catch_up() {

@@ -58,22 +58,26 @@ async fn takes_write(n: usize) -> bool {
     client.create("/written", b"", &CreateMode::Ephemeral.with_acls(Acls::anyone_all())).await.is_ok()
 }
 
-#[test]
-fn wrong_entries_are_refused_and_a_promoted_observer_can_lead() {
-    budget::take(6, 110);
-    let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
-    edit(&bed, &[(3, OBSERVER), (4, BROKER)]);
-    // The first broker becomes the controller.
-    for nodes in [1..=3, 4..=4] {
-        nodes.clone().for_each(|n| bed.start(n));
-        nodes.for_each(|n| drop(bed.until(n, "ready", START, ready)));
+mod variants {
+    use super::*;
+
+    #[test]
+    fn wrong_entries_are_refused_and_a_promoted_observer_can_lead() {
+        budget::take(6, 110);
+        let mut bed = Bed::new(NET, 5, JAVA_17, "[reboot]\nsettle = '0s'\n");
+        edit(&bed, &[(3, OBSERVER), (4, BROKER)]);
+        // The first broker becomes the controller.
+        for nodes in [1..=3, 4..=4] {
+            nodes.clone().for_each(|n| bed.start(n));
+            nodes.for_each(|n| drop(bed.until(n, "ready", START, ready)));
+        }
+        create_topic("orders", &[]);
+        create_topic("audit", &[("retention.ms", "-1")]);
+        a_shorter_retention_is_named(&bed);
+        a_server_with_other_data_is_not_added(&mut bed);
+        an_observer_gets_a_vote(&mut bed);
+        a_leaving_broker_needs_its_id(&mut bed);
     }
-    create_topic("orders", &[]);
-    create_topic("audit", &[("retention.ms", "-1")]);
-    a_shorter_retention_is_named(&bed);
-    a_server_with_other_data_is_not_added(&mut bed);
-    an_observer_gets_a_vote(&mut bed);
-    a_leaving_broker_needs_its_id(&mut bed);
 }
 
 fn a_shorter_retention_is_named(bed: &Bed) {

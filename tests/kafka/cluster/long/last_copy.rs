@@ -135,31 +135,35 @@ fn a_combined_node_of_a_dynamic_quorum_votes_while_its_broker_waits() {
     stop_all_cleanly(&mut bed, &[2]);
 }
 
-/// No node can publish its state then, because that broker is also the last one in sync of the shared topic.
-#[test]
-fn status_of_the_cluster_does_not_say_wait_for_a_broker_that_needs_recover() {
-    budget::take(4, 60);
-    let net = "127.0.214";
-    let mut bed = kraft_bed(net, 3, KAFKA_3, &separate_controller()).with_one_member();
-    let orders = filled(&mut bed, net);
-    [3, 2].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
-    orders.until("only the first broker in sync", |seen| seen.in_sync.len() == 1);
-    stop_all_cleanly(&mut bed, &[1]);
-    for directory in ["kafka-a", "kafka-b"].map(|name| bed.node_dir(1).join(name)) {
-        let partitions = ["orders-0", "orders-1", "orders-2", "__kafka_node-0", "__kafka_node-1"];
-        partitions.into_iter().for_each(|name| _ = fs::remove_dir_all(directory.join(name)));
-    }
-    bed.nodes().for_each(|n| bed.start(n));
-    bed.until(1, "held back", START, |s| why(s).contains("kafka-node recover"));
-    bed.until(2, "ready", START, |s| s["services"]["kafka"]["state"] == "ready");
-
-    let said = [1, 2].map(|n| say(&bed, n, &["status", "--cluster"]).1);
-    assert!(said[0].contains(&format!("{HELD}: kafkanode1")) && said[0].contains("kafka-node recover"), "{}", said[0]);
-    assert!(said.iter().all(|text| !text.contains("it waits for")), "{said:#?}");
-}
-
 mod variants {
     use super::*;
+
+    /// No node can publish its state then, because that broker is also the last one in sync of the shared topic.
+    #[test]
+    fn status_of_the_cluster_does_not_say_wait_for_a_broker_that_needs_recover() {
+        budget::take(4, 60);
+        let net = "127.0.214";
+        let mut bed = kraft_bed(net, 3, KAFKA_3, &separate_controller()).with_one_member();
+        let orders = filled(&mut bed, net);
+        [3, 2].into_iter().for_each(|n| stop_all_cleanly(&mut bed, &[n]));
+        orders.until("only the first broker in sync", |seen| seen.in_sync.len() == 1);
+        stop_all_cleanly(&mut bed, &[1]);
+        for directory in ["kafka-a", "kafka-b"].map(|name| bed.node_dir(1).join(name)) {
+            let partitions = ["orders-0", "orders-1", "orders-2", "__kafka_node-0", "__kafka_node-1"];
+            partitions.into_iter().for_each(|name| _ = fs::remove_dir_all(directory.join(name)));
+        }
+        bed.nodes().for_each(|n| bed.start(n));
+        bed.until(1, "held back", START, |s| why(s).contains("kafka-node recover"));
+        bed.until(2, "ready", START, |s| s["services"]["kafka"]["state"] == "ready");
+
+        let said = [1, 2].map(|n| say(&bed, n, &["status", "--cluster"]).1);
+        assert!(
+            said[0].contains(&format!("{HELD}: kafkanode1")) && said[0].contains("kafka-node recover"),
+            "{}",
+            said[0]
+        );
+        assert!(said.iter().all(|text| !text.contains("it waits for")), "{said:#?}");
+    }
 
     #[test]
     fn a_slow_leader_costs_no_copy_of_the_records_that_it_lacks() {

@@ -127,9 +127,13 @@ fn loses_records(is_kraft: bool) {
     bed.kill_all(None);
 }
 
-#[test]
-fn a_truncation_of_acknowledged_records_is_reported_with_zookeeper_and_with_kraft() {
-    budget::take(3, 120);
-    loses_records(false);
-    loses_records(true);
+mod variants {
+    use super::*;
+
+    #[test]
+    fn a_truncation_of_acknowledged_records_is_reported_with_zookeeper_and_with_kraft() {
+        budget::take(3, 120);
+        loses_records(false);
+        loses_records(true);
+    }
 }

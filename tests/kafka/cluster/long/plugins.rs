@@ -51,30 +51,30 @@ fn started(mut bed: Bed, releases: [Release; 2], kind: &str, properties: &str) -
     bed
 }
 
-#[test]
-fn a_node_whose_plugin_fails_with_the_next_release_returns_to_the_former_one() {
-    budget::take(2, 110);
-    let (net, releases) = ("127.0.105", [KAFKA_3, KAFKA_4]);
-    let [(_, old), (_, new)] = releases;
-    let properties = format!("'metric.reporters' = 'Site$Reporter'\n'site.licence' = '{old}'");
-    let bed = started(Bed::new(net, 1, JAVA_17, SETTLE), releases, COMBINED, &properties);
-    let orders = Topic::create(net, "orders", 1, 1, &[]);
-    orders.write(20);
-    let (is_done, said) = say(&bed, 1, &["upgrade", "--to", new, "--yes"]);
-    assert!(!is_done && said.contains("the licence of the reporter"), "{said}\n{}", bed.story(1));
-    let has_gone_back = |status: &Value| waits_for(status, "former-settings");
-    assert!(has_gone_back(&bed.status(1)), "{}", bed.story(1));
-    bed.until(1, "back", START, |status| ready(status) && status["node"]["kafka_release"] == old);
-    orders.assert_replicated(20);
-    let (is_done, said) = say(&bed, 1, &["upgrade", "--back", "--yes"]);
-    assert!(is_done, "{said}\n{}", bed.story(1));
-    bed.until(1, "on its own release", START, |status| ready(status) && !has_gone_back(status));
-    orders.assert_replicated(20);
-}
-
 mod variants {
     use super::*;
     use crate::cluster::long::last_copy::separate_controller;
+
+    #[test]
+    fn a_node_whose_plugin_fails_with_the_next_release_returns_to_the_former_one() {
+        budget::take(2, 110);
+        let (net, releases) = ("127.0.105", [KAFKA_3, KAFKA_4]);
+        let [(_, old), (_, new)] = releases;
+        let properties = format!("'metric.reporters' = 'Site$Reporter'\n'site.licence' = '{old}'");
+        let bed = started(Bed::new(net, 1, JAVA_17, SETTLE), releases, COMBINED, &properties);
+        let orders = Topic::create(net, "orders", 1, 1, &[]);
+        orders.write(20);
+        let (is_done, said) = say(&bed, 1, &["upgrade", "--to", new, "--yes"]);
+        assert!(!is_done && said.contains("the licence of the reporter"), "{said}\n{}", bed.story(1));
+        let has_gone_back = |status: &Value| waits_for(status, "former-settings");
+        assert!(has_gone_back(&bed.status(1)), "{}", bed.story(1));
+        bed.until(1, "back", START, |status| ready(status) && status["node"]["kafka_release"] == old);
+        orders.assert_replicated(20);
+        let (is_done, said) = say(&bed, 1, &["upgrade", "--back", "--yes"]);
+        assert!(is_done, "{said}\n{}", bed.story(1));
+        bed.until(1, "on its own release", START, |status| ready(status) && !has_gone_back(status));
+        orders.assert_replicated(20);
+    }
 
     #[test]
     fn a_controller_in_its_own_jvm_starts_with_a_plugin_that_needs_a_property() {

@@ -158,23 +158,23 @@ fn a_combined_node_with_a_dynamic_quorum_is_secured_under_load() {
     run(&bed, "apply --yes", false, "does not open it again");
 }
 
-#[test]
-fn a_new_cluster_with_zookeeper_starts_secured_and_stays_so() {
-    budget::take(4, 60);
-    let net = "127.0.194";
-    let mut bed = edits::bed(net, JAVA_17);
-    set_key(&bed);
-    create_bundles(&bed);
-    bed.start_all();
-    Strangers::start(&bed, create_user(&bed, "app")).are_refused(&bed);
-    run(&bed, "apply --dry-run", true, "nothing to do");
-    works_and_shows_no_secret(&bed);
-    assert_eq!(anonymous_rights(net), [""; 0]);
-    assert_eq!(phase_of_new_machine(&bed), Some(SecurityPhase::Closed));
-}
-
 mod variants {
     use super::*;
+
+    #[test]
+    fn a_new_cluster_with_zookeeper_starts_secured_and_stays_so() {
+        budget::take(4, 60);
+        let net = "127.0.194";
+        let mut bed = edits::bed(net, JAVA_17);
+        set_key(&bed);
+        create_bundles(&bed);
+        bed.start_all();
+        Strangers::start(&bed, create_user(&bed, "app")).are_refused(&bed);
+        run(&bed, "apply --dry-run", true, "nothing to do");
+        works_and_shows_no_secret(&bed);
+        assert_eq!(anonymous_rights(net), [""; 0]);
+        assert_eq!(phase_of_new_machine(&bed), Some(SecurityPhase::Closed));
+    }
 
     #[test]
     fn an_abort_leads_back_to_the_open_cluster_although_a_user_was_created() {

@@ -19,28 +19,28 @@ use crate::cluster::bed::{Bed, waits_for};
 
 const NODES: [usize; 3] = [1, 2, 3];
 
-#[test]
-fn a_broker_with_a_slow_disk_is_named_taken_out_and_returns() {
-    budget::take(4, 120);
-    let cluster = Cluster::start(default_bed("127.0.241"));
-    let story = &cluster.story;
-    let healthy = story.active_controller();
-    let sick = next(healthy);
-    story.run(sick, "watchdog off --because test");
-    cluster.slow_down(sick);
-    story.until_named(healthy, "why", sick, "disk-slow");
-    story.until_named(healthy, "status --cluster", sick, "disk-slow");
-
-    story.allow_exit(sick);
-    story.run(sick, "watchdog on");
-    cluster.until_taken_out(sick);
-    cluster.heal(sick);
-    story.assert_no_send_failed();
-}
-
 mod variants {
     use super::*;
     use crate::cluster::JAVA_11;
+
+    #[test]
+    fn a_broker_with_a_slow_disk_is_named_taken_out_and_returns() {
+        budget::take(4, 120);
+        let cluster = Cluster::start(default_bed("127.0.241"));
+        let story = &cluster.story;
+        let healthy = story.active_controller();
+        let sick = next(healthy);
+        story.run(sick, "watchdog off --because test");
+        cluster.slow_down(sick);
+        story.until_named(healthy, "why", sick, "disk-slow");
+        story.until_named(healthy, "status --cluster", sick, "disk-slow");
+
+        story.allow_exit(sick);
+        story.run(sick, "watchdog on");
+        cluster.until_taken_out(sick);
+        cluster.heal(sick);
+        story.assert_no_send_failed();
+    }
 
     #[test]
     fn nodes_with_zookeeper_take_out_the_active_controller_and_a_broker_that_does_not_sync() {

@@ -37,31 +37,31 @@ const SETTINGS: &str = "watchdog.budget_period = '3m'\nreboot.settle = '1s'\n[ka
     'offsets.topic.num.partitions' = 3\n'transaction.state.log.num.partitions' = 1\n\
     'log.segment.bytes' = 4194304\n'log.segment.delete.delay.ms' = 1000\n'auto.create.topics.enable' = false\n";
 
-/// Without the variables of `cargo xtask soak`, it is one pass of the fixed seed on the default cluster.
-#[test]
-fn a_cluster_keeps_its_promises_through_seeded_faults() {
-    budget::take(6, 700);
-    let variable = |name: &str| std::env::var(format!("KAFKA_NODE_SOAK_{name}")).ok();
-    let number = |name| variable(name).map(|text| text.parse::<u64>().expect("a number"));
-    let cluster = variable("CLUSTER").unwrap_or_else(|| "default".to_owned());
-    let seed = number("SEED").unwrap_or(FIXED_SEED);
-    let length = number("MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
-
-    let directory = directory(&format!("{cluster}-{seed}"));
-    let mut repeat = format!("cargo xtask soak --cluster {cluster} --seed {seed}");
-    repeat.extend(number("MINUTES").map(|minutes| format!(" --minutes {minutes}")));
-    println!("{repeat}\nits files are in {}", directory.display());
-    let faults = judge(Run::begin(machines(&cluster, &directory), &directory), |run| {
-        play(run, Schedule::new(seed), length)?;
-        run.end(PATIENCE)
-    });
-    let files = directory.display();
-    assert!(faults.is_empty(), "{}\nrepeat it with: {repeat}\ntimeline and logs: {files}", faults.join("\n"));
-    fs::remove_dir_all(directory).expect("removed");
-}
-
 mod variants {
     use super::*;
+
+    /// Without the variables of `cargo xtask soak`, it is one pass of the fixed seed on the default cluster.
+    #[test]
+    fn a_cluster_keeps_its_promises_through_seeded_faults() {
+        budget::take(6, 700);
+        let variable = |name: &str| std::env::var(format!("KAFKA_NODE_SOAK_{name}")).ok();
+        let number = |name| variable(name).map(|text| text.parse::<u64>().expect("a number"));
+        let cluster = variable("CLUSTER").unwrap_or_else(|| "default".to_owned());
+        let seed = number("SEED").unwrap_or(FIXED_SEED);
+        let length = number("MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
+
+        let directory = directory(&format!("{cluster}-{seed}"));
+        let mut repeat = format!("cargo xtask soak --cluster {cluster} --seed {seed}");
+        repeat.extend(number("MINUTES").map(|minutes| format!(" --minutes {minutes}")));
+        println!("{repeat}\nits files are in {}", directory.display());
+        let faults = judge(Run::begin(machines(&cluster, &directory), &directory), |run| {
+            play(run, Schedule::new(seed), length)?;
+            run.end(PATIENCE)
+        });
+        let files = directory.display();
+        assert!(faults.is_empty(), "{}\nrepeat it with: {repeat}\ntimeline and logs: {files}", faults.join("\n"));
+        fs::remove_dir_all(directory).expect("removed");
+    }
 
     #[test]
     fn actions_that_only_report_change_nothing_and_tell_of_each_incident() {

@@ -53,26 +53,26 @@ fn steps() -> Vec<&'static str> {
     blocks.filter_map(|block| block.split("```").next()).collect()
 }
 
-#[test]
-fn a_broker_with_tls_to_zookeeper_stops_cleanly_without_a_quorum() {
-    budget::take(4, 50);
-    let mut bed = Bed::new("127.0.199", 3, JAVA_11, "");
-    make_stores(&bed, "127.0.199");
-    give_role(&bed, &[1, 2], "zookeeper");
-    for (text, step) in steps().into_iter().zip(1..) {
-        write_step(&bed, step, text, "127.0.199.1{id}");
-    }
-    [1, 2, 3].iter().for_each(|n| bed.start(*n));
-    [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
-    [1, 2].iter().for_each(|n| bed.terminate(*n));
-    [1, 2].iter().for_each(|n| assert!(bed.ended(*n, STOP).success()));
-    stop_all_cleanly(&mut bed, &[3]);
-    assert!(bed.log_text(3).contains("ZooKeeperClientExpiredException"), "{}", bed.story(3));
-    assert_nothing_left(&bed);
-}
-
 mod variants {
     use super::*;
+
+    #[test]
+    fn a_broker_with_tls_to_zookeeper_stops_cleanly_without_a_quorum() {
+        budget::take(4, 50);
+        let mut bed = Bed::new("127.0.199", 3, JAVA_11, "");
+        make_stores(&bed, "127.0.199");
+        give_role(&bed, &[1, 2], "zookeeper");
+        for (text, step) in steps().into_iter().zip(1..) {
+            write_step(&bed, step, text, "127.0.199.1{id}");
+        }
+        [1, 2, 3].iter().for_each(|n| bed.start(*n));
+        [1, 2, 3].iter().for_each(|n| drop(bed.until(*n, "ready", START, ready)));
+        [1, 2].iter().for_each(|n| bed.terminate(*n));
+        [1, 2].iter().for_each(|n| assert!(bed.ended(*n, STOP).success()));
+        stop_all_cleanly(&mut bed, &[3]);
+        assert!(bed.log_text(3).contains("ZooKeeperClientExpiredException"), "{}", bed.story(3));
+        assert_nothing_left(&bed);
+    }
 
     #[test]
     fn tls_for_zookeeper_is_switched_on_by_three_rolling_restarts() {
