@@ -38,8 +38,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # The tests build the last release from its commit.
-          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -38,7 +38,7 @@ struct Cli {
 enum Command {
     /// Start three nodes on this machine, check that they work, stop them cleanly
     Demo(demo::Options),
-    /// Run format, lints, tests, packaging, some real clusters and the simulations; with --long, the other clusters
+    /// Run format, lints, tests, packaging and some real clusters; with --long, the other clusters
     Test(suite::Options),
     /// Print figures: startup time compared with the stock command lines, load, faults, the cost at rest
     Bench {

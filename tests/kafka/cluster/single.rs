@@ -73,6 +73,13 @@ fn changes_that_would_do_harm_or_nothing_are_named_before_a_restart() {
         unsaid.extend((!say(&bed, 1, command).1.contains(words)).then_some((command, words)));
     }
 
+    fs::write(&drop_in, "kafka.properties.'log.retention.hours' = 1").expect("a drop-in");
+    for command in [&["apply", "preview"][..], &["apply", "--yes"], &["roll", "restart"]] {
+        let (is_done, said) = say(&bed, 1, command);
+        assert!(!is_done && said.contains("falls from 7d 0h to 1h 0m"), "{command:?}: {said}");
+    }
+    assert_eq!(pid_of(&bed.status(1), "kafka"), broker);
+
     // The node itself checks its logins before its step. The command reads a copy without the drop-in.
     fs::write(&drop_in, "kafka.jvm_options = ['-Djava.security.auth.login.config=/nowhere/jaas.conf']")
         .expect("a drop-in");

@@ -24,58 +24,52 @@ fn unrefused(bed: &Bed, text: &str, commands: &[&[&str]], words: &str) -> Vec<St
     commands.iter().filter(|command| !refuses(command)).map(|command| format!("{command:?}: {text}")).collect()
 }
 
+#[test]
+fn mistakes_are_refused_before_any_jvm_stops() {
+    budget::take(6, 100);
+    let mut bed = Bed::in_memory("127.0.171", 2, JAVA_11, "");
+    [1, 2].into_iter().for_each(|n| bed.start(n));
+    let jvms = |bed: &Bed| {
+        [1, 2].map(|n| bed.until(n, "ready", START, ready)).map(|it| [pid_of(&it, "kafka"), pid_of(&it, "zookeeper")])
+    };
+    let before = jvms(&bed);
+    let swapped = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 2 }, \
+                   { name = 'kafkanode2', address = '127.0.171.2', id = 1 }]";
+    let no_store = "[kafka.properties]\nlisteners = 'PLAINTEXT://{address}:9092,SSL://{address}:9093'\n\
+                    'ssl.keystore.location' = '/nowhere/a.p12'\n'ssl.keystore.password' = 'changeit'";
+    let other_ensemble = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 1, roles = ['kafka'] }]\n\
+                          zookeeper.connect = '127.0.171.1:2182'";
+    let other_chroot = "zookeeper.connect = '/kafak'";
+    fs::create_dir(bed.node_dir(1).join("empty")).expect("a directory");
+    let other_data = format!("zookeeper.data_dir = {:?}", bed.node_dir(1).join("empty"));
+    let mut missed = Vec::new();
+    for (text, commands, words) in [
+        ("kafka.properties.'num.io.threads' = 'eight'", ALL, "z.toml:1: Kafka 2.6.0 refuses num.io.threads: Invalid"),
+        ("kafka.properties.'log.segment.bytes' = 4", &[APPLY], "Value must be at least 14"),
+        ("kafka.properties.'replica.fetch.wait.max.ms' = 60000", &[APPLY], "should always be at least"),
+        ("kafka.properties.'metric.reporters' = 'own.Reporter'", &[APPLY], "z.toml:1: metric.reporters names"),
+        ("kafka.properties.'min.insync.replicas' = 3", &[APPLY], "replicas-too-many"),
+        ("kafka.heap = '128m'", &[APPLY], "heap-too-small"),
+        (other_ensemble, &ALL[2..3], "no server in the new [zookeeper] connect answers"),
+        (other_chroot, &ALL[2..3], "the chroot in [zookeeper] connect differs"),
+        (&other_data, &ALL[2..3], "zookeeper-data-moved"),
+        (no_store, &ALL[..3], "/nowhere/a.p12"),
+        // `apply` names the other problems of this node too, unless the other node answers as fast.
+        (swapped, &[APPLY], "kafkanode1: id-wrong: its broker has the id 1, but its [[node]] says 2"),
+        (swapped, &ALL[1..3], "identity-myid"),
+        (swapped, &ALL[3..], "cannot start the rolling restart"),
+    ] {
+        missed.extend(unrefused(&bed, text, commands, words));
+    }
+    edit(&bed, "z.toml", "kafka.properties.'log.retension.hours' = 1000");
+    let (is_planned, said) = say(&bed, 1, APPLY);
+    assert!(missed.is_empty(), "{missed:#?}");
+    assert!(is_planned && said.contains("the nearest name is log.retention.hours"), "{said}");
+    assert_eq!(jvms(&bed), before);
+}
+
 mod variants {
     use super::*;
-
-    #[test]
-    fn mistakes_are_refused_before_any_jvm_stops() {
-        budget::take(6, 100);
-        let mut bed = Bed::in_memory("127.0.171", 2, JAVA_11, "");
-        [1, 2].into_iter().for_each(|n| bed.start(n));
-        let jvms = |bed: &Bed| {
-            [1, 2]
-                .map(|n| bed.until(n, "ready", START, ready))
-                .map(|it| [pid_of(&it, "kafka"), pid_of(&it, "zookeeper")])
-        };
-        let before = jvms(&bed);
-        let swapped = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 2 }, \
-                   { name = 'kafkanode2', address = '127.0.171.2', id = 1 }]";
-        let no_store = "[kafka.properties]\nlisteners = 'PLAINTEXT://{address}:9092,SSL://{address}:9093'\n\
-                    'ssl.keystore.location' = '/nowhere/a.p12'\n'ssl.keystore.password' = 'changeit'";
-        let other_ensemble = "node = [{ name = 'kafkanode1', address = '127.0.171.1', id = 1, roles = ['kafka'] }]\n\
-                          zookeeper.connect = '127.0.171.1:2182'";
-        let other_chroot = "zookeeper.connect = '/kafak'";
-        fs::create_dir(bed.node_dir(1).join("empty")).expect("a directory");
-        let other_data = format!("zookeeper.data_dir = {:?}", bed.node_dir(1).join("empty"));
-        let mut missed = Vec::new();
-        for (text, commands, words) in [
-            (
-                "kafka.properties.'num.io.threads' = 'eight'",
-                ALL,
-                "z.toml:1: Kafka 2.6.0 refuses num.io.threads: Invalid",
-            ),
-            ("kafka.properties.'log.segment.bytes' = 4", &[APPLY], "Value must be at least 14"),
-            ("kafka.properties.'replica.fetch.wait.max.ms' = 60000", &[APPLY], "should always be at least"),
-            ("kafka.properties.'metric.reporters' = 'own.Reporter'", &[APPLY], "z.toml:1: metric.reporters names"),
-            ("kafka.properties.'min.insync.replicas' = 3", &[APPLY], "replicas-too-many"),
-            ("kafka.heap = '128m'", &[APPLY], "heap-too-small"),
-            (other_ensemble, &ALL[2..3], "no server in the new [zookeeper] connect answers"),
-            (other_chroot, &ALL[2..3], "the chroot in [zookeeper] connect differs"),
-            (&other_data, &ALL[2..3], "zookeeper-data-moved"),
-            (no_store, &ALL[..3], "/nowhere/a.p12"),
-            // `apply` names the other problems of this node too, unless the other node answers as fast.
-            (swapped, &[APPLY], "kafkanode1: id-wrong: its broker has the id 1, but its [[node]] says 2"),
-            (swapped, &ALL[1..3], "identity-myid"),
-            (swapped, &ALL[3..], "cannot start the rolling restart"),
-        ] {
-            missed.extend(unrefused(&bed, text, commands, words));
-        }
-        edit(&bed, "z.toml", "kafka.properties.'log.retension.hours' = 1000");
-        let (is_planned, said) = say(&bed, 1, APPLY);
-        assert!(missed.is_empty(), "{missed:#?}");
-        assert!(is_planned && said.contains("the nearest name is log.retention.hours"), "{said}");
-        assert_eq!(jvms(&bed), before);
-    }
 
     /// A cluster that Kafka 3.6 has created keeps its `metadata.version` with a later release.
     #[test]

@@ -10,7 +10,7 @@ use serde_json::Value;
 use x509_parser::pem::parse_x509_pem;
 
 use super::clients::{Load, allow, certs, create_topic, create_user};
-use super::{STAGES, create_bundles, run, set_key, works_and_shows_no_secret};
+use super::{STAGES, anonymous_rights, create_bundles, run, set_key, works_and_shows_no_secret};
 use crate::budget;
 use crate::cluster::JAVA_11;
 use crate::cluster::bed::{Bed, pid_of};
@@ -153,7 +153,9 @@ fn a_node_with_zookeeper_gets_new_passwords_and_refuses_the_old_ones() {
     budget::take(2, 90);
     let mut bed = Bed::new("127.0.154", 1, JAVA_11, "[reboot]\nsettle = '0s'\n");
     start(&mut bed);
+    create_user(&bed, "app");
     replace_passwords(&bed);
+    assert_eq!(anonymous_rights("127.0.154"), [""; 0]);
 }
 
 mod variants {
