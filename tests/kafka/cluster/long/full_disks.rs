@@ -18,6 +18,7 @@ use self::flood::{PRODUCERS, TOPIC};
 use super::java_clients::JavaClients;
 use super::last_copy::{KAFKA_4, kraft_bed};
 use super::past::{self, Meeting, Past};
+use super::plugins::drop_in;
 use super::securing;
 use crate::budget;
 use crate::cluster::bed::{Bed, pid_of};
@@ -48,7 +49,7 @@ fn a_secured_node_brakes_its_producers_and_is_rescued_without_the_brake() {
     let bed = kraft_bed("127.0.231", 1, KAFKA_4, "combined = true\nquorum = 'dynamic'");
     securing::set_key(&bed);
     securing::create_bundles(&bed);
-    past::drop_in(&bed, "cipher", QUICK_CIPHER);
+    drop_in(&bed, "cipher", QUICK_CIPHER);
     past::configure(&bed);
     let mut story = start(bed, None);
     let past = Past::create(&story.bed);

@@ -21,6 +21,7 @@ use std::time::Instant;
 
 pub use self::subcommands::Meeting;
 use super::java_clients::JavaClients;
+use super::plugins::drop_in;
 use super::securing::clients::{certs, java, servers};
 use crate::cluster::bed::Bed;
 use crate::cluster::claims::say;
@@ -46,11 +47,6 @@ const USERS: [&str; 2] = ["app", "stranger"];
 pub fn configure(bed: &Bed) {
     let lines = String::from_iter(PROPERTIES.map(|(key, value)| format!("'{key}' = {value}\n")));
     drop_in(bed, "past", &format!("[kafka.properties]\n{lines}"));
-}
-
-pub fn drop_in(bed: &Bed, name: &str, text: &str) {
-    fs::create_dir_all(bed.config().with_file_name("conf.d")).expect("a directory for drop-ins");
-    fs::write(bed.config().with_file_name(format!("conf.d/{name}.toml")), text).expect("a drop-in");
 }
 
 /// The past of a cluster. Its records are on the first two brokers.
