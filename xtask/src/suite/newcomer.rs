@@ -22,6 +22,6 @@ pub fn without_rights(task: &Task, cargo: Command) -> Result<Command> {
     // The user cannot reach rustup. With another value of RUSTC, cargo would build cpufeatures again, and the program.
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([toolchain.join("bin")].into_iter().chain(env::split_paths(&path)))?;
-    unshare.env("CARGO_HOME", home).env("PATH", path);
+    unshare.env("CARGO_HOME", home).env("PATH", path).env_remove("RUSTC");
     Ok(job::through(unshare, &cargo))
 }
