@@ -15,10 +15,9 @@ use crate::checks::{DATA_LOG_DIR, DirectoryState, PeerPort, Weight, data_directo
 use crate::client::connection::dial::{self, NoConnection};
 use crate::cluster::preconditions::questions::ask_directly;
 use crate::cluster::preconditions::security_phase::with_all_ports;
-use crate::config::{Config, METADATA_DIR, Running, StartedWith, has_both_roles, pairs};
-use crate::jvm::former::Record;
+use crate::config::{Config, METADATA_DIR, Running, StartedWith, has_both_roles};
 use crate::jvm::pending::compare;
-use crate::jvm::{RunFile, find_process, started};
+use crate::jvm::{RunFile, deleting_edit, find_process, started};
 use crate::machine::background::spawn_blocking;
 use crate::machine::host::{HostRoot, facts};
 use crate::machine::node_config::load_in_phase;
@@ -28,9 +27,7 @@ use crate::membership::ensemble::server_data;
 use crate::membership::had_replicas;
 use crate::model::ObjectionCode::{FilesInvalid, MetadataDirectoryRemoved, NodeNotExamined, NodeUnresolved};
 use crate::model::Role;
-use crate::model::settings::Settings;
 use crate::plan::Plan;
-use crate::plan::deletion::{is_retention, with_environment};
 use crate::plan::diff::{Difference, OPTION};
 use crate::plan::properties::parse;
 use crate::preflight::{self, Examiner, Occasion, Summary, plan_here};
@@ -130,26 +127,13 @@ pub fn of_running(loaded: &Config, running: &Running) -> NodeReport {
         runs: Role::ALL.into_iter().filter(runs).collect(),
         ids,
         had_replicas: Some(had_replicas::is_marked(state_dir)),
-        retention: retention(loaded, running),
+        retention: deleting_edit::last_values(loaded, running.jvm(Role::Kafka)),
         server_lines: lines.filter_map(|(key, it)| Some((key.strip_prefix("server.")?.into(), it.clone()))).collect(),
         kafka: release.or(installed.kafka).unwrap_or_default(),
         zookeeper: installed.zookeeper.filter(|_| loaded.uses_zookeeper()).unwrap_or_default(),
         servers: running.jvm(Role::ZooKeeper).map(|server| servers(server, node.my_id.0)).unwrap_or_default(),
         ..NodeReport::default()
     }
-}
-
-/// The properties that decide what this node's broker deletes: those with which it runs, or was last ready. Blocks.
-pub(super) fn retention(loaded: &Config, running: &Running) -> Option<Settings> {
-    let last_ready = Record::read(&loaded.paths.state_dir, Role::Kafka).and_then(|record| record.config(loaded));
-    let of_last_ready = || last_ready.as_ref().map(|config| pairs(&config.this_node().properties));
-    let properties = running.jvm(Role::Kafka).map(|broker| broker.properties.clone()).or_else(of_last_ready)?;
-    let written = properties.into_iter().filter(|(key, _)| is_retention(key)).collect();
-    // After a reload, `loaded` has the new variables already.
-    Some(match &last_ready {
-        Some(config) => with_environment(written, config),
-        None => written,
-    })
 }
 
 /// Reads the data with which the JVMs that are down would start.

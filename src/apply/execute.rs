@@ -17,7 +17,7 @@ use crate::cluster::safety::roll_order::order;
 use crate::cluster::safety::snapshot::read_snapshot;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::jvm::started;
+use crate::jvm::{deleting_edit, running_roles, started};
 use crate::machine::node_config::load_in_phase;
 use crate::membership::moves::{Decision, Effect, Mode, Mover, Moving, Scope, forget_broker, observe};
 use crate::membership::placement::{Goal, Layout};
@@ -32,7 +32,7 @@ use crate::workflow::setup::{NodeSetup, RootUnit};
 use crate::workflow::worker::{self, Outcome};
 
 use super::contradiction;
-use super::document::{ApplyDoc, Change, EDITED};
+use super::document::{ApplyDoc, Change, EDITED, Survey};
 use super::first_broker::BrokerSeen;
 use super::irreversible;
 use super::securing::node as securing;
@@ -52,27 +52,31 @@ pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outc
     worker::work::<_, UpgradeDoc>(store, node, Some(due), &mut worker).await
 }
 
-/// Why this node must not begin its step in the rolling restart `roll`. The restart would load the files.
+/// Why this node must not begin its step in the rolling restart `roll`. The restart would load the files, so a step that
+/// may begin also confirms what they delete.
 pub async fn refusal_of_step(
     config: &Config,
     store: &Store,
     roll: &RollDoc,
 ) -> Result<Option<MarkOutcome>, StoreError> {
-    if !ApplyDoc::is_own(roll) {
-        let (config, examined) = (config.clone(), roll.examined.clone());
-        let refusal = tokio::task::spawn_blocking(move || {
-            let running = answer::retention(&config, &started::running(&config))?;
+    let change = if ApplyDoc::is_own(roll) { Some(store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?) } else { None };
+    let (config, roll) = (config.clone(), roll.clone());
+    let judge = move || {
+        let files = match files(&config) {
+            Ok(files) => files,
             // The check before the step refuses invalid files.
-            irreversible::refusal_of_step(&running, &files(&config).ok()?, examined.as_deref())
-        });
-        return Ok(refusal.await.unwrap_or_else(|error| Some(error.to_string())).map(MarkOutcome::Refused));
-    }
-    let (doc, config) = (store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?, config.clone());
-    let files = tokio::task::spawn_blocking(move || files(&config)).await.unwrap_or_else(|it| Err(it.to_string()));
-    Ok(match files {
-        Ok(files) => doc.refusal_of_step(roll, &files.fingerprint).map(MarkOutcome::Outdated),
-        Err(error) => Some(MarkOutcome::Refused(error)),
-    })
+            Err(_) if change.is_none() => return None,
+            Err(error) => return Some(MarkOutcome::Refused(error)),
+        };
+        let refusal = match &change {
+            Some(doc) => doc.refusal_of_step(&roll, &files.fingerprint).map(MarkOutcome::Outdated),
+            None => deleting_edit::last_values(&config, started::running(&config).jvm(Role::Kafka))
+                .and_then(|running| irreversible::refusal_of_step(&running, &files, roll.examined.as_deref()))
+                .map(MarkOutcome::Refused),
+        };
+        refusal.or_else(|| deleting_edit::confirm(&files).err().map(MarkOutcome::Refused))
+    };
+    Ok(tokio::task::spawn_blocking(judge).await.unwrap_or_else(|error| Some(MarkOutcome::Refused(error.to_string()))))
 }
 
 pub(super) struct RealSite<'a> {
@@ -82,13 +86,17 @@ pub(super) struct RealSite<'a> {
 }
 
 impl Site for RealSite<'_> {
-    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String> {
-        if let Some(fingerprint) = sets_up {
+    async fn examine(&mut self, question: &Survey) -> Result<NodeReport, String> {
+        if let Some(fingerprint) = &question.sets_up {
             let setup = self.set_up(fingerprint).await.unwrap_or_else(NodeSetup::failed);
             return Ok(NodeReport { node: self.config.this_node().name.to_string(), setup, ..NodeReport::default() });
         }
         let loaded = self.config.origin.config().map_err(|error| error.one_line().to_owned())?;
-        Ok(answer::examine(&loaded).await)
+        let unnoted = if question.refuses_deletions { files(&loaded).ok() } else { None };
+        let unnoted = unnoted.and_then(|files| deleting_edit::refuse(&files).err());
+        let mut report = answer::examine(&loaded).await;
+        report.notes.extend(unnoted);
+        Ok(report)
     }
 
     async fn look(
@@ -175,6 +183,11 @@ impl Site for RealSite<'_> {
                 let examiner = Examiner::in_service(ask_directly, vec![config.paths.state_dir.clone()]);
                 let plan = plan_here(files).map_err(|finding| finding.objection().to_string())?;
                 Summary::of(&examine(&plan, Occasion::Reload, &examiner)).into_result()?;
+                // A broker that is down has no later step, in which it would get the files.
+                let is_down = !running_roles(&config.paths.state_dir).contains(&Role::Kafka);
+                if is_down && plan.config.fingerprint == change.fingerprint {
+                    deleting_edit::confirm(&plan.config)?;
+                }
                 outcome.reloads = true;
                 return Ok(Round::Continues);
             }

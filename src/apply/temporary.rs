@@ -81,7 +81,7 @@ async fn try_out<'k>(
     release: &str,
 ) -> Result<Vec<(&'k str, NeedsRestart)>, String> {
     let mut own = OwnBroker::connect(running).await?;
-    let broker = Broker { levels: &own.levels, release, quorum: running.quorum() };
+    let broker = Broker { levels: &own.levels, release };
     let values = match temporary::targets(keys, &properties(files), broker) {
         Ok(targets) => temporary::next_request(&targets, &own.levels),
         Err(obstacles) => return Ok(obstacles),
@@ -127,7 +127,7 @@ pub async fn adjust(config: &Config) -> Result<(Round, Option<String>), String> 
         own.remove_all().await?;
     }
     let release = of_running(config, &running).kafka;
-    let broker = Broker { levels: &own.levels, release: &release, quorum: config.quorum() };
+    let broker = Broker { levels: &own.levels, release: &release };
     let targets = match temporary::targets(&keys, &file, broker) {
         Ok(targets) => targets,
         Err(obstacles) => {

@@ -139,6 +139,8 @@ guards! {
         Ignore;
     BrakeAwaited: "brake-awaited", Wait,
         CannotStart("waiting producers would fill the released reserve within seconds"), Ignore;
+    RecoveryNoRoom: "recovery-no-room", Wait,
+        LosesData("Kafka 4.0.0 to 4.4.0 empty each segment whose log recovery cannot write to the disk"), Ignore;
     MetadataOlder: "metadata-older", Refuse,
         LosesData("the broker would drop its newer copy of the metadata, and give up the younger topics"),
         By("replace the broker's `__cluster_metadata-0`, as the message says");

@@ -76,13 +76,14 @@ pub(crate) use voters::{
 use unit::UnitSettings;
 
 /// Findings that do not matter on the machine of `kafka-node try`, unless they prevent a start.
-const FOR_SERVERS: [&str; 17] = [
+const FOR_SERVERS: [&str; 18] = [
     "clock-adrift",
     "file-system-layer",
     "file-system-rare",
     "firewall-closed",
     "firewall-limited",
     "huge-pages",
+    "kafka-fault",
     "kernel-threads",
     "map-count",
     "no-noatime",
@@ -255,6 +256,7 @@ pub fn judge_survey(plan: &Plan, survey: &Survey) -> Vec<Finding> {
     topics::topics(survey, &mut found);
     topics::min_insync(plan, survey, &mut found);
     versions::versions(plan, &mut found);
+    versions::faults(plan, &mut found);
     if plan.config.is_trial() {
         found.0.retain(|finding| finding.weight > Weight::Warn || !FOR_SERVERS.contains(&finding.code));
     }

@@ -1,10 +1,21 @@
 //! Findings about the versions in `libs/`. `checks::judge_survey` calls it.
 
-use crate::model::Version;
+use crate::model::{KafkaFault, Version};
 use crate::plan::Plan;
+use crate::plan::release_faults::{ReleaseFault, of_release};
 
 use super::Findings;
-use super::Weight::Warn;
+use super::Weight::{Advise, Warn};
+
+/// Names the faults of the release that lose records or lock clients out.
+pub(super) fn faults(plan: &Plan, found: &mut Findings) {
+    let Some(kafka) = &plan.facts.kafka.kafka else { return };
+    for ReleaseFault { fault, text, remedy } in of_release(&plan.config, kafka) {
+        // The others have a guard, or concern only some clients.
+        let weight = if fault == KafkaFault::DeletesTieredRecords { Warn } else { Advise };
+        found.add(weight, "kafka-fault", text, remedy);
+    }
+}
 
 /// Checks whether the versions of Kafka and ZooKeeper in `libs/` belong together.
 pub(super) fn versions(plan: &Plan, found: &mut Findings) {

@@ -298,6 +298,7 @@ async fn begin(
     let config = command.config;
     let tell = |text: &str| first.tell(text);
     let mut request = Request {
+        refuses_deletions: job.is_none() && !start.dry_run && !(start.yes && args.allow_irreversible),
         leave_empty: args.leave_empty,
         fill: Vec::new(),
         throttle: start.throttle,
@@ -369,6 +370,7 @@ async fn begin(
         let losses = if planned.stages.is_empty() { &[][..] } else { &planned.irreversible };
         let consent = Approval::of(losses, refuses_losses, args.allow_irreversible);
         if consent == Approval::Refuse {
+            planned.notes.iter().for_each(|note| tell(&format!("note: {note}")));
             let option = if args.reversible { "--reversible forbids this" } else { "--yes does not confirm this" };
             let text = format!("{option}\n{}\n  help: {}", listing(losses), irreversible::WAY_ON);
             return Err(CommandError::unchanged(Irreversible.because(text)));

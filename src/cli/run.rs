@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::checks::{Finding, Weight};
 use crate::config::{Config, Origin};
 use crate::jvm::former::was_ready;
-use crate::jvm::running_roles;
+use crate::jvm::{deleting_edit, running_roles};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
@@ -62,7 +62,12 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
         Err(refusal) => return keep_jvms(source, refusal),
     };
     let check = successor_check(source, Some(plan.config.paths.state_dir.clone()));
-    match runtime::run(plan, lock, check) {
+    let config = plan.config.clone();
+    let end = runtime::run(plan, lock, check);
+    if let Ok(NodeEnd::Clean | NodeEnd::Unclean | NodeEnd::StayDown) = end {
+        deleting_edit::note_stop(&config);
+    }
+    match end {
         Ok(NodeEnd::Clean) => Exit::Yes,
         Ok(NodeEnd::Unclean | NodeEnd::Failed) => Exit::No,
         Ok(NodeEnd::StayDown) => Exit::StayDown,
@@ -126,6 +131,7 @@ fn prepare(source: &SourceArgs, mut config: Config, until_repair: Exit) -> Resul
     if config.require_credentials().is_ok() {
         config = with_release(source, security::with_phase(source, config)?)?;
     }
+    config = security::with_anonymous_of_last_run(source, config)?;
     config.secrets.provided = providers::provided(&config).values;
     copies::delete_old(&config);
     let refuse = |finding: &Finding| {

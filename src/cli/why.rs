@@ -13,7 +13,7 @@ use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::Store;
 use crate::config::Config;
-use crate::diagnosis::node::others_unknown;
+use crate::diagnosis::node::{deleting_edit, others_unknown};
 use crate::diagnosis::standstill::{self, Scope};
 use crate::diagnosis::{self, addresses, supervision};
 use crate::machine::background::{block_on, spawn};
@@ -76,6 +76,10 @@ impl<'a> Answer<'a> {
         let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
         let mut findings = standstills(node, report);
         findings.extend(config.and_then(addresses::gone));
+        // The supervisor knows only the files that it has loaded.
+        if report.shortages.iter().all(|it| it.code != Code::RetentionKept) {
+            findings.extend(config.and_then(deleting_edit));
+        }
         let others = others.wait(Deadline::after(READ_LIMIT + AFTER_LIMIT * 2)).flatten();
         findings.extend(strays.wait(Deadline::after(STRAYS_LIMIT)).flatten());
         Answer { recover_hint: recover_hint(node, report), ..Answer::new(config, report, others, findings) }

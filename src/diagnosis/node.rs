@@ -28,7 +28,7 @@ use crate::cluster::safety::snapshot::min_insync;
 use crate::cluster::store::last_known::LastPresences;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
-use crate::jvm::started;
+use crate::jvm::{deleting_edit, started};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostError, HostRoot, as_root};
@@ -36,7 +36,7 @@ use crate::machine::java;
 use crate::machine::programs::SystemPrograms;
 use crate::membership::had_replicas;
 use crate::membership::voters::in_metadata_log;
-use crate::model::{Code, NodeName, Role, Version, WaitReason};
+use crate::model::{Code, NodeName, Role, Shortage, Version, WaitReason};
 use crate::plan::inter_broker::BrokerProtocol;
 use crate::plan::{self, Java, KafkaInstall, Plan};
 use crate::preflight::{self, Examiner, Occasion};
@@ -71,8 +71,10 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let lowered = spawn(move || Vec::from_iter(recover::min_insync::finding(&state_dir)));
     let address = running.as_ref().and_then(|_| super::addresses::gone(&config));
     let restarts = running.as_ref().map(|report| restart_findings(report, &config)).unwrap_or_default();
+    let kept = Vec::from_iter(deleting_edit(&config).into_iter().chain(config.open_controller().map(as_finding)));
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     findings.extend(address);
+    findings.extend(kept);
     let losses = plan.clone().map(|plan| spawn(move || member_findings(&plan)));
     // A broker that runs has what the cluster expects of it, or is getting it.
     let runs_broker = running.as_ref().is_some_and(|report| jvms(report).iter().any(|(role, _)| *role == Role::Kafka));
@@ -104,6 +106,16 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     }
     findings.extend(stuck.and_then(|found| found.wait(Deadline::after(standstill::LIMIT))).unwrap_or_default());
     sorted(findings)
+}
+
+/// The warning if the files have an edit that deletes records, and nobody has put it into effect. Blocks.
+pub(crate) fn deleting_edit(config: &Config) -> Option<Finding> {
+    deleting_edit::warning(config).map(as_finding)
+}
+
+fn as_finding(Shortage { code, text, remedy }: Shortage) -> Finding {
+    let code = Code::NAMED.iter().find(|it| **it == code).map_or("", Code::as_str);
+    Finding::new(Weight::Warn, code, text, remedy)
 }
 
 /// Why the supervisor that runs cannot start a JVM, although a new supervisor could: it has planned another release, or

@@ -16,7 +16,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use crate::config::security::SecurityPhase;
-use crate::config::{Config, ConfigError, Source, Texts, load_stored, load_texts};
+use crate::config::{Config, ConfigError, Kept, Source, Texts, load_stored, load_texts};
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::capped;
 use crate::machine::chosen_security;
@@ -44,6 +44,10 @@ pub struct Record {
     texts: Texts,
     /// The texts name directories, whose releases can change.
     release: String,
+    /// What the JVM had in place of the texts. Without this field, a controller had `User:ANONYMOUS` as a super user if
+    /// its texts needed that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kept: Option<Kept>,
     /// The fingerprint of the configuration with which the JVM has failed since, and the cause.
     #[serde(default)]
     pub failed: Option<(String, String)>,
@@ -60,8 +64,16 @@ pub struct Record {
 
 impl Record {
     pub fn of(plan: &Plan) -> Record {
-        let texts = plan.config.origin.texts();
-        Record { texts, release: release(plan), failed: None, failed_texts: None, earlier: None, probation_ends: None }
+        let (texts, kept) = (plan.config.origin.texts(), Some(plan.config.origin.kept.clone()));
+        Record {
+            texts,
+            release: release(plan),
+            kept,
+            failed: None,
+            failed_texts: None,
+            earlier: None,
+            probation_ends: None,
+        }
     }
 
     /// Keeps the way back to `former` for the next supervisor too, if the probation has not ended. It begins now, unless
@@ -116,7 +128,17 @@ impl Record {
 
     /// These settings, for the node of `present`. Blocks.
     pub(crate) fn config(&self, present: &Config) -> Option<Config> {
-        load_texts(&self.texts, &present.origin).ok()
+        let config = load_texts(&self.texts, &present.origin).ok()?;
+        let kept = self.kept.clone().unwrap_or(Kept { anonymous: true, ..Kept::default() });
+        Some(config.keeping(&kept))
+    }
+
+    /// Whether a controller with these settings had `User:ANONYMOUS` as a super user, although no file said so. Blocks.
+    pub(crate) fn had_anonymous(&self, present: &Config) -> bool {
+        match &self.kept {
+            Some(kept) => kept.anonymous,
+            None => self.config(present).is_some_and(|config| config.origin.kept.anonymous),
+        }
     }
 
     /// `None` if there is no usable record. Blocks.
@@ -290,12 +312,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_controller_had_anonymous_if_its_record_says_so_or_says_nothing_and_needed_it() {
+        let had = |properties: &str, kept: Option<Kept>| {
+            let text = format!("cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n{properties}\n[[node]]\nname = 'a'\nid = 1");
+            let config = crate::config::read(&[("a".to_owned(), &text)], Some("a"), &[]).expect("a configuration");
+            let stored = serde_json::json!({"texts": config.origin.texts(), "release": "4.4.0", "kept": kept});
+            serde_json::from_value::<Record>(stored).expect("a record").had_anonymous(&config)
+        };
+        let with_acls = "kafka.properties.'authorizer.class.name' = 'x.Authorizer'";
+        assert_eq!([had(with_acls, None), had("", None)], [true, false]);
+        assert!(!had(with_acls, Some(Kept::default())));
+        assert!(had(with_acls, Some(Kept { anonymous: true, ..Kept::default() })));
+    }
+
+    #[test]
     fn a_probation_outlasts_a_supervisor_but_never_begins_again() {
         let of = |heap: &str| {
             let text = format!("kafka.heap = '{heap}'\n[[node]]\nname = 'a'\nid = 1");
             let config = crate::config::read(&[("a".to_owned(), &text)], Some("a"), &[]).expect("a configuration");
             let (texts, release) = (config.origin.texts(), heap.to_owned());
-            Record { texts, release, failed: None, failed_texts: None, earlier: None, probation_ends: None }
+            Record { texts, release, kept: None, failed: None, failed_texts: None, earlier: None, probation_ends: None }
         };
         let (mut old, new) = (of("2g"), of("1g"));
         let way_back = |old: &mut Record| new.clone().on_probation(old).take_earlier().map(|it| it.release);

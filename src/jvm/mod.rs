@@ -8,6 +8,7 @@
 pub(crate) mod acceptor;
 pub mod archive;
 pub(crate) mod children;
+pub(crate) mod deleting_edit;
 mod exit_evidence;
 pub(crate) mod files;
 pub(crate) mod former;

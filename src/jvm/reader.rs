@@ -16,8 +16,8 @@ use tokio::sync::{Notify, mpsc, watch};
 use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
 use crate::logs::entries::Journal;
 use crate::logs::{
-    EvidenceWatch, Framer, Lines, LogRecord, Losses, QUIET, RecordHandler, ReportedTrouble, StartupWatch, Step,
-    TruncationWatch, lock, session_of,
+    EmptiedWatch, EvidenceWatch, Framer, Lines, LogRecord, Losses, QUIET, RecordHandler, ReportedTrouble, StartupWatch,
+    Step, TruncationWatch, lock, session_of,
 };
 use crate::machine::proc::ProcessTag;
 use crate::model::{Evidence, LossKind, Priority, Progress, Role, RunId, SessionId};
@@ -67,6 +67,7 @@ pub struct Reader {
     pub journal: Journal,
     pub watches: Watches,
     pub truncations: TruncationWatch,
+    pub emptied: EmptiedWatch,
     pub losses: Losses,
     /// Takes the records about new connections, if the JVM logs them for kafka-node.
     pub acceptor: Option<Arc<AcceptorLog>>,
@@ -150,6 +151,9 @@ impl RecordHandler for Reader {
         // The presences are not synced, and the next one replaces a lost one.
         if let Some(partition) = self.truncations.record(record).filter(|(topic, _)| topic != PRESENCE_TOPIC) {
             self.losses.report(LossKind::Truncated, vec![partition]);
+        }
+        if let Some(partition) = self.emptied.record(record).filter(|(topic, _)| topic != PRESENCE_TOPIC) {
+            self.losses.report(LossKind::Emptied, vec![partition]);
         }
         if record.priority != Priority::Debug || !self.notes_connection(record.message) {
             self.journal.record(self.role, self.run, record);
@@ -280,6 +284,7 @@ mod tests {
                 journal: journal.clone(),
                 watches: Watches::new(role),
                 truncations: TruncationWatch::default(),
+                emptied: EmptiedWatch::new(false),
                 losses: Losses::default(),
                 acceptor,
                 sessions: mpsc::unbounded_channel().0,

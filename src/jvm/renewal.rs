@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use crate::config::Config;
 use crate::machine::host::{self, HostRoot};
 use crate::machine::java;
 use crate::model::Role;
@@ -32,12 +33,16 @@ pub(crate) fn renewed(plan: &Arc<Plan>, role: Role) -> Result<Arc<Plan>, Gone> {
     if facts == *planned {
         return Ok(Arc::clone(plan));
     }
-    let mut renewed = make(plan.config.clone(), facts);
-    // The supervisor has added variables of its own.
-    for (new, old) in renewed.services.iter_mut().zip(&plan.services) {
+    Ok(Arc::new(remade(plan, plan.config.clone(), facts)))
+}
+
+/// The plan of `config` and `facts`, with the variables that the supervisor has added to `plan`.
+pub(super) fn remade(plan: &Plan, config: Config, facts: HostFacts) -> Plan {
+    let mut remade = make(config, facts);
+    for (new, old) in remade.services.iter_mut().zip(&plan.services) {
         new.environment.clone_from(&old.environment);
     }
-    Ok(Arc::new(renewed))
+    remade
 }
 
 /// What the journal says about a start with the `renewed` plan; `None` if Java and the jars are the planned ones.

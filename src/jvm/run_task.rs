@@ -17,7 +17,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use crate::checks::{spec_for_start, start_facts, tmpdir_option};
 use crate::cluster::preconditions::removed_directories;
 use crate::logs::entries::Journal;
-use crate::logs::{Framer, Losses, TruncationWatch};
+use crate::logs::{EmptiedWatch, Framer, Losses, TruncationWatch};
 use crate::machine::background::{self, spawn_blocking};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
@@ -255,6 +255,7 @@ impl RunTask {
                 journal: self.journal.clone(),
                 watches: self.watches.clone(),
                 truncations: TruncationWatch::default(),
+                emptied: EmptiedWatch::new(self.spec.roles.controller),
                 losses: self.losses.clone(),
                 acceptor: self.acceptor.clone(),
                 sessions: sender.clone(),

@@ -10,6 +10,7 @@
 //! process. A *trouble* is a known problem from `signatures.toml`.
 
 pub(crate) mod deeds;
+mod emptied;
 pub mod entries;
 pub(crate) mod events;
 mod evidence;
@@ -29,6 +30,7 @@ mod startup;
 mod troubles;
 mod truncation;
 
+pub(crate) use emptied::EmptiedWatch;
 pub use evidence::{EvidenceWatch, LAST_LINE_CAP, LAST_LINES, NEAR, ReportedTrouble, session_of, signatures};
 pub use flow::{Counts, DROP_WAIT, ENTRIES, FOLD_PAUSE, FOLD_WINDOW, FOLDS, Flow, FlowConfig, Limit, TEXT_BYTES};
 pub use framing::{Framer, QUIET, RECORD_CAP, RecordHandler};

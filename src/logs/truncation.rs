@@ -26,9 +26,9 @@ const FOLLOWER_LOGGER: &[u8] = b"state.change.logger";
 static TRUNCATING: LazyLock<SearchText> = LazyLock::new(|| SearchText::new("] Truncating "));
 /// Other threads truncate future logs and the metadata log.
 const FETCHER_THREAD: &[u8] = b"ReplicaFetcherThread";
-const METADATA_TOPIC: &str = "__cluster_metadata";
+pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Bytes of a message that are searched: enough for the longest topic name twice, and a directory.
-const SEARCHED: usize = 2048;
+pub(super) const SEARCHED: usize = 2048;
 /// The watermarks of at least this many partitions are kept, and of at most twice as many: deleted topics must not add
 /// up. Each takes about 30 bytes.
 const GENERATION: usize = 100_000;

@@ -23,6 +23,7 @@ pub(crate) mod installed;
 pub(crate) mod jars;
 pub mod java;
 pub mod jvm_options;
+pub(crate) mod kept_anonymous;
 pub(crate) mod last_start;
 pub(crate) mod metadata_log;
 pub mod mounts;

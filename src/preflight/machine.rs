@@ -1,6 +1,6 @@
 //! Checks whether the machine would let the JVMs start again: ports, directories, key stores and logins.
 //!
-//! Effects: through `checks::start_facts` and `cluster::preconditions`, which read the machine and ask the cluster.
+//! Effects: through `checks::start_facts`, `space` and `cluster::preconditions`, which read the machine and ask the cluster.
 
 use crate::checks::{Finding, Weight, judge, settings, start_facts};
 use crate::cluster::preconditions::key_stores::check_key_stores;
@@ -9,6 +9,7 @@ use crate::cluster::preconditions::removed_directories;
 use crate::jvm::started;
 use crate::model::Role;
 use crate::plan::{self, Plan};
+use crate::space::recovery;
 
 use super::Occasion;
 use super::case::{Case, Jvms};
@@ -25,6 +26,21 @@ pub(super) fn only_copy(case: &Case<'_>) -> Vec<Finding> {
     // A broker that runs is not stopped for a start that would wait.
     if case.occasion.jvms() == Jvms::Restart {
         found.iter_mut().for_each(|finding| finding.weight = Weight::Refuse);
+    }
+    found
+}
+
+/// A JVM on a full disk cannot leave the marker of a clean stop, so its next start would wait for room.
+pub(super) fn room_for_recovery(case: &Case<'_>) -> Vec<Finding> {
+    let is_stopped = |role: Role| match case.occasion.jvms() {
+        Jvms::Start | Jvms::KeepRunning => false,
+        Jvms::RestartIfChanged => case.runs(role) && case.is_changed(role),
+        Jvms::Restart => case.runs(role),
+    };
+    let mut found = case.on_disks(recovery::findings);
+    for finding in found.iter_mut().filter(|finding| finding.role.is_some_and(is_stopped)) {
+        finding.weight = Weight::Refuse;
+        "free some space before this restart, or run kafka-node disks rescue".clone_into(&mut finding.remedy);
     }
     found
 }

@@ -51,6 +51,7 @@ pub(super) const TABLE: &[Row] = &[
     // For a start this is a guard (`runtime::before_start`), because a file may still arrive.
     then(node::references,         &[       Check, Takeover,           Reload, RollReload, Restart, Apply,                    Upgrade]),
     then(machine::only_copy,       &[       Check,                                         Restart]),
+    then(machine::room_for_recovery, &[     Check,                                         Restart, Apply,                    Upgrade]),
     // `check` and a takeover show all findings of a start (`diagnosis`), and not only those that a change adds.
     then(machine::new_obstacles,   &[                                  Reload, RollReload, Restart, Apply, Leave, LaterPhase]),
     then(machine::stores,          &[                                  Reload, RollReload, Restart, Apply, Leave, LaterPhase, Upgrade]),

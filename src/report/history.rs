@@ -380,6 +380,9 @@ pub struct Entry {
     /// Only for a power cut: records that were acknowledged after this time may be missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_since: Option<String>,
+    /// Only for a loss: a log recovery has caused it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_log_recovery: bool,
     /// The automatic action that this entry is the record of, and whether that only would have acted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<String>,

@@ -2,7 +2,7 @@
 //!
 //! The history is the only store: the next supervisor adds its entries again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,7 @@ const NAMED: usize = 20;
 /// Partitions that an entry of the journal names.
 const NAMED_IN_JOURNAL: usize = 1000;
 
-/// The recent losses of one kind.
+/// The recent losses with one code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
     pub code: Code,
@@ -42,15 +42,17 @@ pub struct LossReport {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct RecentLosses(BTreeMap<LossKind, LossReport>);
+pub(crate) struct RecentLosses(Vec<LossReport>);
 
 impl RecentLosses {
     /// `entries` are those of the history, oldest first.
     pub(crate) fn of_history(entries: &[Entry]) -> RecentLosses {
         let mut recent = RecentLosses::default();
         for entry in entries {
-            let kind = LossKind::ALL.into_iter().find(|kind| entry.cause.as_deref() == Some(kind.code()));
-            if let Some(kind) = kind
+            let is_of = |kind: &LossKind| {
+                entry.cause.as_deref() == Some(kind.code()) && entry.in_log_recovery == (*kind == LossKind::Emptied)
+            };
+            if let Some(kind) = LossKind::ALL.into_iter().find(is_of)
                 && entry.partition_count.is_some()
             {
                 recent.join(kind, entry);
@@ -70,11 +72,12 @@ impl RecentLosses {
         let names = |most| Vec::from_iter(lost.iter().take(most).map(|(topic, index)| format!("{topic}-{index}")));
         let (named, count) = (names(NAMED), lost.len());
         let is_same = |known: &LossReport| {
-            is_within(SAME_START, &known.last, at)
+            known.code.as_str() == kind.code()
+                && is_within(SAME_START, &known.last, at)
                 && known.partitions.starts_with(&named)
                 && known.partition_count == count
         };
-        if matches!(kind, LossKind::OnlyReplica | LossKind::Overridden) && self.0.get(&kind).is_some_and(is_same) {
+        if matches!(kind, LossKind::OnlyReplica | LossKind::Overridden) && self.0.iter().any(is_same) {
             return None;
         }
         let entry = Entry {
@@ -83,6 +86,7 @@ impl RecentLosses {
             partitions: named.clone(),
             partition_count: Some(count),
             missing_since: missing_since.clone(),
+            in_log_recovery: kind == LossKind::Emptied,
             ..Entry::new(at, LOSS, &sentence(kind, &missing_since, &named, count))
         };
         self.join(kind, &entry);
@@ -92,7 +96,7 @@ impl RecentLosses {
 
     /// The losses to show at the time `now`.
     pub(crate) fn shown(&self, now: &str) -> Vec<LossReport> {
-        self.0.values().filter(|loss| is_within(SHOWN_FOR, &loss.last, now)).cloned().collect()
+        self.0.iter().filter(|loss| is_within(SHOWN_FOR, &loss.last, now)).cloned().collect()
     }
 
     /// The new partitions come first, so that each new loss raises an alert.
@@ -102,7 +106,8 @@ impl RecentLosses {
         let mut partitions = entry.partitions.clone();
         let mut partition_count = entry.partition_count.unwrap_or_default();
         let mut since = at.to_owned();
-        if let Some(mut earlier) = self.0.remove(&kind).filter(|earlier| is_within(SHOWN_FOR, &earlier.last, at)) {
+        let earlier = self.0.extract_if(.., |earlier| earlier.code.as_str() == kind.code()).next();
+        if let Some(mut earlier) = earlier.filter(|earlier| is_within(SHOWN_FOR, &earlier.last, at)) {
             let unnamed = earlier.partition_count.saturating_sub(earlier.partitions.len());
             earlier.partitions.retain(|name| !partitions.contains(name));
             partition_count = partition_count.saturating_add(unnamed).saturating_add(earlier.partitions.len());
@@ -114,7 +119,7 @@ impl RecentLosses {
         let code = kind.code().into();
         let text = sentence(kind, &missing_since, &partitions, partition_count);
         let (remedy, last) = (format!("{}; {SHOWN_TEXT}", kind.remedy()), at.to_owned());
-        self.0.insert(kind, LossReport { code, text, remedy, since, last, partitions, partition_count, missing_since });
+        self.0.push(LossReport { code, text, remedy, since, last, partitions, partition_count, missing_since });
     }
 }
 
@@ -176,6 +181,15 @@ mod tests {
         assert_eq!(times.map(|now| next.shown(now).len()), [4, 0, 4, 0]);
         next.add(times[1], LossKind::Truncated, &partitions("u", 1), None);
         assert!(next.shown(times[1])[0].text.ends_with("did not have them; partition u-0"));
+    }
+
+    #[test]
+    fn an_emptied_segment_keeps_its_sentence_in_the_history() {
+        let (entry, _) =
+            RecentLosses::default().add(NOON, LossKind::Emptied, &partitions("t", 1), None).expect("a loss");
+        let shown =
+            RecentLosses::of_history(&[Entry::from_line(entry.line().as_bytes()).expect("an entry")]).shown(NOON);
+        assert!(shown[0].code.as_str() == "records-lost" && shown[0].text.contains("emptied a segment"), "{shown:?}");
     }
 
     #[test]

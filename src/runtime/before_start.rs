@@ -2,7 +2,7 @@
 //! the cluster. `probes` runs it on a thread.
 //!
 //! Effects: through `checks::start_facts`, `security::providers`, `jvm::renewal`, `start_guard::guard` and
-//! `cluster::watch`, reads the machine and asks the cluster. Through `space::rescue`, sets the brake. Through
+//! `cluster::watch`, reads the machine and asks the cluster. Through `space`, measures the disks and sets the brake. Through
 //! `write_back::last_run`, notes a power cut.
 
 use std::path::PathBuf;
@@ -21,6 +21,7 @@ use crate::membership::voters::directory;
 use crate::model::{PreflightOutcome, Priority, Role, WaitReason};
 use crate::plan::{Plan, ServiceSpec};
 use crate::security::providers::{self, Broken, Lack};
+use crate::space::recovery::{Logs, RecoveryGuard, Start};
 use crate::space::rescue::RescueGuard;
 use crate::start_guard::guard::{Permit, StartGuard, Verdict};
 use crate::start_guard::survey::Site;
@@ -49,6 +50,7 @@ pub(super) struct Guards {
     member: EmptyMember,
     pub broker: StartGuard,
     pub rescue: RescueGuard,
+    pub recovery: RecoveryGuard,
 }
 
 /// What the machine shows.
@@ -75,10 +77,17 @@ impl Preflight {
         if self.only_votes {
             return Event::Preflight { role, outcome: self.of_held_broker(plan, &site, &failed, guards) };
         }
+        if checks::outcome(&findings) == PreflightOutcome::Passed {
+            findings.extend(guards.recovery.judge(Start { plan, role, failed: &failed }, Logs::OfController));
+        }
         let PreflightOutcome::Blocked(mut reasons) = checks::outcome(&findings) else {
             let outcome = self.of_cluster(plan, &site, &last, &failed, guards, journal);
             if outcome == PreflightOutcome::Passed {
                 log_warnings(journal, &findings);
+            }
+            // A quorum member starts at once, and a broker perhaps later.
+            if outcome == PreflightOutcome::Passed && role != Role::Kafka {
+                guards.recovery.note_start(&plan.config);
             }
             return Event::Preflight { role, outcome };
         };
@@ -137,9 +146,13 @@ impl Preflight {
             }
         }
         // Last, so that no brake is set for a broker that waits anyway, and a rescue during the other checks counts.
-        if matches!(verdict, Verdict::Go(_))
-            && let Some(finding) = guards.rescue.judge(config, failed, self.only_votes, brake_in_child)
-        {
+        let of_disks = match verdict {
+            Verdict::Go(_) => self.of_disks(plan, failed, guards),
+            // The full disk may be why there is no quorum.
+            Verdict::AfterQuorum => guards.recovery.judge(Start { plan, role: self.role, failed }, Logs::All),
+            Verdict::Wait(_) | Verdict::OnlyVote(_) => None,
+        };
+        if let Some(finding) = of_disks {
             verdict =
                 if config.this_node().is_combined() { Verdict::OnlyVote(finding) } else { Verdict::Wait(finding) };
         }
@@ -159,12 +172,18 @@ impl Preflight {
         }
     }
 
+    /// Checks whether the disks can take the broker's log recovery, and then the records of waiting producers.
+    fn of_disks(&self, plan: &Plan, failed: &[PathBuf], guards: &mut Guards) -> Option<Finding> {
+        let no_room = guards.recovery.judge(Start { plan, role: self.role, failed }, Logs::All);
+        no_room.or_else(|| guards.rescue.judge(&plan.config, failed, self.only_votes, brake_in_child))
+    }
+
     /// Checks whether the broker may join the controller that runs.
     fn of_held_broker(&self, plan: &Plan, site: &Site, failed: &[PathBuf], guards: &mut Guards) -> PreflightOutcome {
         let site = &site.with_standing(standing::read(&plan.config, &site.directories.usable));
         match guards.broker.judge(&plan.config, site, true, inquire_in_child) {
             Verdict::Go(permit) => {
-                if let Some(finding) = guards.rescue.judge(&plan.config, failed, self.only_votes, brake_in_child) {
+                if let Some(finding) = self.of_disks(plan, failed, guards) {
                     return checks::outcome(&[finding]);
                 }
                 guards.broker.remember(permit);

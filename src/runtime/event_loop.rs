@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep_until, timeout};
 
 use crate::jvm::children::{Children, find_runs};
-use crate::jvm::{remove_stale_pipes, started};
+use crate::jvm::{deleting_edit, remove_stale_pipes, started};
 use crate::machine::background::{Blocking, spawn_blocking};
 use crate::machine::clock::Clock;
 use crate::machine::node_lock::{StartError, unmark_stop};
@@ -148,7 +148,7 @@ impl EventLoop {
             error,
         })?;
         let runs = Arc::new(reporter.open_record(&state_dir)?);
-        let ((found, running), started, settings, runs_only_voter, renews_for) = {
+        let ((found, running), started, settings, withheld, runs_only_voter, renews_for) = {
             let (runs, plan) = (Arc::clone(&runs), Arc::clone(&plan));
             let found = spawn_blocking(move || {
                 let started = started::running(&plan.config);
@@ -157,7 +157,8 @@ impl EventLoop {
                 // A supervisor that adopts a JVM must not wait for a disk, and has not seen a power cut.
                 let has_only_dead_runs = running.is_empty() && !found.runs.is_empty();
                 let renews_for = if has_only_dead_runs { standing::renews_for(&plan.config) } else { None };
-                ((found, running), started, FormerSettings::load(plan), runs_only_voter, renews_for)
+                let (starting, withheld) = deleting_edit::begin(plan, !running.is_empty());
+                ((found, running), started, FormerSettings::load(starting), withheld, runs_only_voter, renews_for)
             })
             .await;
             found.map_err(|error| StartError::System {
@@ -188,7 +189,12 @@ impl EventLoop {
         }
         let (watchdog, switches) = WatchdogFiles::load(&state_dir, &mut reporter).await;
         let applied = AppliedFile::load(&state_dir, reporter.journal.clone()).await;
+        let kept = Vec::from_iter(withheld.into_iter().chain(plan.config.open_controller()));
+        for Shortage { code, text, remedy } in &kept {
+            reporter.log(Priority::Warning, None, format!("{code}: {text}; help: {remedy}"));
+        }
         let past = Past {
+            kept,
             runs: found,
             removed: adopted.removed.clone(),
             is_applied: applied.is_applied,

@@ -289,6 +289,7 @@ impl Probes {
         spawn_blocking(move || {
             let mut guards = guards.lock().unwrap_or_else(PoisonError::into_inner);
             guards.rescue.note_start(&plan.config);
+            guards.recovery.note_start(&plan.config);
             let aftermath = guards.broker.note_start(&plan.config);
             losses.report(LossKind::OnlyReplica, aftermath.gone);
             losses.report(LossKind::Overridden, aftermath.given_up);

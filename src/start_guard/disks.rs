@@ -83,8 +83,7 @@ impl Inventory {
             let mut listed: Offsets = checkpoint.iter().flat_map(|text| offsets(text)).collect();
             if !has_replicas {
                 // Kafka no longer writes the file when the last partition of a directory is deleted.
-                let others = fs::read_to_string(directory.join(RECOVERY_POINTS)).unwrap_or_default();
-                let others: Offsets = offsets(&others).collect();
+                let others = recovery_points(directory);
                 listed.retain(|partition, _| others.contains_key(partition));
             }
             inventory.high_watermarks.extend(listed);
@@ -177,6 +176,11 @@ fn offsets(text: &str) -> impl Iterator<Item = (PartitionId, i64)> {
         let partition = (words.next()?.to_owned(), words.next()?.parse().ok()?);
         Some((partition, words.next()?.parse().ok()?))
     })
+}
+
+/// Up to these offsets the partitions in the log `directory` were synced. Blocks.
+pub(crate) fn recovery_points(directory: &Path) -> Offsets {
+    offsets(&fs::read_to_string(directory.join(RECOVERY_POINTS)).unwrap_or_default()).collect()
 }
 
 /// Makes the broker register as after an unclean stop: it reports the epoch in this mark, and the controllers compare

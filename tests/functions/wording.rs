@@ -61,6 +61,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         BehindInSync { behind: 1, replicas: 2, offline: 1 },
         ReplicasLost { text: text() },
         BrakeAwaited { text: text() },
+        RecoveryNoRoom { text: text() },
         ProgramsGone { text: text() },
         MetadataOlder { text: text() },
         InSyncUnread { error: text() },

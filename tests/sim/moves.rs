@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use kafka_node_core::apply::document::{ApplyDoc, BEAT, Change};
+use kafka_node_core::apply::document::{ApplyDoc, BEAT, Change, Survey};
 use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::apply::stage::Stage;
@@ -90,7 +90,7 @@ impl Documents for World {
 }
 
 impl Site for &World {
-    async fn examine(&mut self, _: Option<&str>) -> Result<NodeReport, String> {
+    async fn examine(&mut self, _: &Survey) -> Result<NodeReport, String> {
         panic!("this model has no survey")
     }
 

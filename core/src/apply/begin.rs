@@ -118,7 +118,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 (Succession::Plans | Succession::IfCorrected, _) => job.is_none() && setups < MOST_SETUPS,
                 _ => false,
             };
-            let reports = match self.survey(&before, job, may_set_up).await? {
+            let reports = match self.survey(&before, request, may_set_up).await? {
                 Surveyed::Reports(reports) => reports,
                 Surveyed::NeedsSetup(plan) => {
                     self.check_no_upgrade().await?;
@@ -299,7 +299,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 None => Ok(failures(setup::of_nodes(reports))),
             }
         };
-        let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, Some(&self.config.fingerprint));
+        let pose = |doc: &ApplyDoc, id: &str| {
+            with_survey(doc, id, Survey { sets_up: Some(self.config.fingerprint.clone()), ..Survey::default() })
+        };
         match question::ask(self.documents, SETUP_LIMIT, pose, judge).await? {
             failures if failures.is_empty() => {
                 self.planner.tell("every node compares its configuration again");
@@ -309,8 +311,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
         }
     }
 
-    async fn survey(&self, before: &ApplyDoc, job: Option<&Job>, may_set_up: bool) -> Result<Surveyed, CommandError> {
-        let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, None);
+    async fn survey(&self, before: &ApplyDoc, request: &Request, may_set_up: bool) -> Result<Surveyed, CommandError> {
+        let (job, refuses_deletions) = (request.job.as_ref(), request.refuses_deletions);
+        let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, Survey { refuses_deletions, ..Survey::default() });
         let (mut is_first, mut patience) = (true, Some(self.documents.now() + SURVEY_PATIENCE));
         let judge = async |doc: &ApplyDoc, reports: &[NodeReport]| {
             if std::mem::take(&mut is_first) {
@@ -355,9 +358,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     }
 }
 
-fn with_survey(doc: &ApplyDoc, id: &str, sets_up: Option<&String>) -> ApplyDoc {
-    let survey = Survey { id: id.to_owned(), sets_up: sets_up.cloned(), reports: Vec::new() };
-    ApplyDoc { survey: Some(survey), ..doc.clone() }
+fn with_survey(doc: &ApplyDoc, id: &str, question: Survey) -> ApplyDoc {
+    ApplyDoc { survey: Some(Survey { id: id.to_owned(), ..question }), ..doc.clone() }
 }
 
 /// The nodes whose answer is missing. Fails if no answer can lead to a plan any more.

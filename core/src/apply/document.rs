@@ -74,6 +74,10 @@ pub struct Survey {
     /// only `setup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sets_up: Option<String>,
+    /// The command will refuse an edit that deletes records, or ask for it. Each node notes that it has such an edit, so
+    /// that no start of its service loads it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_deletions: bool,
     #[serde(serialize_with = "without_defaults")]
     pub reports: Vec<NodeReport>,
 }

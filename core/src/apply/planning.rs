@@ -47,6 +47,8 @@ pub struct Request {
     /// It is planned in place of a change, and only if the files need none.
     pub job: Option<Job>,
     pub pause_after_first: bool,
+    /// See `Survey::refuses_deletions`.
+    pub refuses_deletions: bool,
 }
 
 impl Request {

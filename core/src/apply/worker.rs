@@ -14,7 +14,7 @@ use crate::model::{BrokerId, Moment, NodeName, ObjectionCode, Role, RollVerb, Wo
 use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};
 
-use super::document::{ApplyDoc, BEAT, Change, Duty, ROLL_REASON};
+use super::document::{ApplyDoc, BEAT, Change, Duty, ROLL_REASON, Survey};
 use super::first_broker::{self, BrokerSeen, LONGEST_WATCH, Verdict};
 use super::stage::Stage;
 use super::tasks::{Action, Task};
@@ -22,8 +22,7 @@ use super::tasks::{Action, Task};
 /// The node, and the cluster as the node reaches it.
 #[expect(async_fn_in_trait, reason = "no future leaves its thread")]
 pub trait Site {
-    /// `sets_up`: see `Survey`.
-    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String>;
+    async fn examine(&mut self, question: &Survey) -> Result<NodeReport, String>;
     /// Reads the cluster, and decides one round of the moves.
     async fn look(
         &mut self,
@@ -110,7 +109,7 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
     type Doc = ApplyDoc;
 
     async fn answer(&mut self, doc: &ApplyDoc) -> Result<NodeReport, String> {
-        self.site.examine(doc.survey.as_ref().and_then(|survey| survey.sets_up.as_deref())).await
+        self.site.examine(doc.survey.as_ref().unwrap_or(&Survey::default())).await
     }
 
     fn is_for_all(&self, doc: &ApplyDoc, roll: Option<&RollDoc>, _: &WorkTask) -> bool {

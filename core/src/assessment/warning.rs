@@ -119,8 +119,11 @@ impl Warning {
     }
 
     pub fn of_shortage(Shortage { code, text, remedy }: &Shortage) -> Warning {
-        // These cost records or stop clients now.
-        let is_urgent = matches!(code, Code::DiskFull | Code::BrakeOn | Code::BrakeLeaks | Code::BrakeUnused);
+        // These cost records, stop clients or admit strangers now.
+        let is_urgent = matches!(
+            code,
+            Code::DiskFull | Code::BrakeOn | Code::BrakeLeaks | Code::BrakeUnused | Code::ControllerOpen
+        );
         Warning::new(if is_urgent { Level::Critical } else { Level::Warning }, code.clone(), text, remedy)
     }
 

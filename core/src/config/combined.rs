@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use crate::model::Role;
 
 use super::WarningKind;
-use super::controller_properties::ANONYMOUS;
 use super::file::{ConfigError, Files};
 use super::running::Running;
 use super::valid::{Config, Node, Property, value};
@@ -73,11 +72,11 @@ pub(super) fn validate(files: &Files<'_>, config: &mut Config) -> Result<(), Con
         return refuse(METADATA_DIR, "kafka-node must know where the controller's data is: write an absolute path");
     }
     config.controller.data_dir = metadata_dir(&node.properties, &config.kafka.log_dirs);
-    add_warnings(files, config, &node);
+    add_warnings(files, config);
     Ok(())
 }
 
-fn add_warnings(files: &Files<'_>, config: &mut Config, node: &Node) {
+fn add_warnings(files: &Files<'_>, config: &mut Config) {
     if config.nodes_with(Role::Controller).all(Node::is_combined) {
         for key in OF_OWN_JVM.into_iter().filter(|key| !files.line(&["controller", key]).is_empty()) {
             let instead = match key {
@@ -89,16 +88,6 @@ fn add_warnings(files: &Files<'_>, config: &mut Config, node: &Node) {
             );
             config.warnings.push(files.warning(&[&["controller", key]], text).of_kind(WarningKind::Ineffective));
         }
-    }
-    // A separate controller makes ANONYMOUS a super user. Here that user could then read every topic.
-    let has = |key: &str, part: &str| value(&node.properties, key).is_some_and(|text| text.contains(part));
-    let is_allowed = has("super.users", ANONYMOUS) || has("allow.everyone.if.no.acl.found", "true");
-    let has_authorizer = value(&node.properties, "authorizer.class.name").is_some_and(|class| !class.is_empty());
-    if has_authorizer && !is_allowed && !config.controller.authenticates(&node.properties) {
-        let text = format!(
-            "the nodes connect to the controllers as {ANONYMOUS}, and the authorizer refuses that user unless an ACL allows it: use SSL with client certificates or SASL in [controller] listener"
-        );
-        config.warnings.push(files.warning(&[&["kafka", "properties", "authorizer.class.name"]], text));
     }
 }
 

@@ -1,10 +1,12 @@
 //! Which of `[kafka.properties]` the controllers get too. In a cluster without ZooKeeper the brokers forward requests
 //! about topics, permissions and quotas to the controllers, and each controller decides by its own properties.
-//! `properties` calls it.
+//! `properties` calls it. Also warns if a controller would refuse the nodes by those properties.
 //!
 //! The lists are from Kafka 3.9.1 to 4.4.0.
 
-use super::valid::Property;
+use super::WarningKind;
+use super::file::Files;
+use super::valid::{Config, Property, value};
 
 /// Properties that `ControllerServer`, `ControllerApis`, `QuotaFactory` and `QuorumController` read.
 const DECIDED: [&str; 20] = [
@@ -110,24 +112,25 @@ pub fn former_value(key: &str, had_authorizer: bool) -> Option<&'static str> {
 /// Kafka's name for a client on a listener without TLS and SASL.
 pub(super) const ANONYMOUS: &str = "User:ANONYMOUS";
 
-/// Gives brokers the permission that they need to register if the controllers have an authorizer.
-pub(super) fn authorize_brokers(properties: &mut Vec<Property>) {
-    let has = |key: &str| properties.iter().position(|property| property.key == key);
-    if has("authorizer.class.name").is_none() {
-        return;
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+pub(super) const SUPER_USERS: &str = "super.users";
+
+pub(super) fn is_super_user(properties: &[Property], user: &str) -> bool {
+    value(properties, SUPER_USERS).is_some_and(|users| users.split(';').any(|it| it.trim() == user))
+}
+
+/// Warns if this node's controller has an authorizer, but the nodes have no login at its listener.
+pub(super) fn warn_of_refused_nodes(files: &Files<'_>, config: &mut Config) {
+    let node = config.this_node();
+    let properties = &node.member_properties;
+    let has_authorizer = value(properties, AUTHORIZER).is_some_and(|class| !class.is_empty());
+    let allows_everyone = value(properties, "allow.everyone.if.no.acl.found").is_some_and(|it| it.contains("true"));
+    let is_allowed = is_super_user(properties, ANONYMOUS) || allows_everyone;
+    if node.roles.controller && has_authorizer && !is_allowed && !config.controller.authenticates(properties) {
+        let text = format!(
+            "the nodes connect to the controllers as {ANONYMOUS}, and the authorizer refuses that user unless an ACL allows it: use SSL with client certificates or SASL in [controller] listener"
+        );
+        let places: [&[&str]; 2] = [&["kafka", "properties", AUTHORIZER], &["controller", "properties", AUTHORIZER]];
+        config.warnings.push(files.warning(&places, text).of_kind(WarningKind::NodesRefused));
     }
-    let super_users = has("super.users").map(|at| properties.remove(at));
-    let super_users = super_users.unwrap_or_else(|| Property {
-        key: "super.users".to_owned(),
-        value: String::new(),
-        place: String::new(),
-    });
-    let users: Vec<&str> =
-        super_users.value.split(';').map(str::trim).filter(|user| !user.is_empty() && *user != ANONYMOUS).collect();
-    let why = "ANONYMOUS is a super user, because the brokers connect to the controllers without authentication. Every host that can connect to \
-               [controller] port, or to a broker's listener without TLS and SASL, can change topics and ACLs: allow only this cluster in the firewall";
-    let place =
-        [super_users.place.as_str(), why].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ");
-    let value = [&users[..], &[ANONYMOUS]].concat().join(";");
-    properties.push(Property { key: super_users.key, value, place });
 }

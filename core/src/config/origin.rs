@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::MigrationPhase;
 
+use super::kept::Kept;
 use super::node_logins::InEffect;
 use super::secret_files::{self, Content};
 use super::security::SecurityPhase;
@@ -44,6 +45,8 @@ pub struct Origin {
     pub security: Option<SecurityPhase>,
     #[serde(default)]
     pub logins: InEffect,
+    #[serde(default)]
+    pub kept: Kept,
     pub running: Running,
 }
 
@@ -91,7 +94,7 @@ impl Origin {
             ),
             None => config,
         };
-        Ok(Config { origin: self.clone(), ..config })
+        Ok(Config { origin: Origin { kept: Kept::default(), ..self.clone() }, ..config }.keeping(&self.kept))
     }
 
     /// The same texts for a node in this phase of the migration to the KRaft cluster with this id.
@@ -99,12 +102,13 @@ impl Origin {
         Origin { migration, ..self.clone() }
     }
 
-    /// The configuration of other `texts`, for the same node, phase and logins.
+    /// The configuration of other `texts`, for the same node, phase, logins and super users.
     pub fn with_texts(&self, texts: &Texts, secret: impl Fn(&str) -> Content) -> Result<Config, ConfigError> {
         let mut config = read_as(&texts.files, Some(&self.node), &[], texts.security, &|it| self.set_logins(it))?;
         secret_files::fill(&mut config, secret);
         let (members, migration) = (texts.members.clone(), self.migration.clone());
-        Origin { members, migration, logins: self.logins.clone(), ..config.origin }.config()
+        let kept = Kept { anonymous: self.kept.anonymous, ..Kept::default() };
+        Origin { members, migration, logins: self.logins.clone(), kept, ..config.origin }.config()
     }
 
     pub fn texts(&self) -> Texts {

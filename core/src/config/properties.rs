@@ -12,7 +12,7 @@ use crate::model::Role;
 
 use super::WarningKind;
 use super::controller_listeners::{Inheritance, is_inherited};
-use super::controller_properties::{authorize_brokers, is_shared, names_plugin};
+use super::controller_properties::{is_shared, names_plugin};
 use super::endpoints::{CLIENT_LISTENER, Endpoint, Listener, has_plaintext_at, listeners};
 use super::file::{ConfigError, Files};
 use super::kind::ClusterKind;
@@ -176,10 +176,6 @@ fn service_properties(
                 return Err(files.refuse(&[&path], &what));
             }
         }
-    }
-    let is_open = role == Role::Controller && !config.controller.authenticates(&passed);
-    if is_open && !config.controller.properties.iter().any(|property| property.key == "super.users") {
-        authorize_brokers(&mut passed);
     }
     config.warnings.extend(warnings);
     Ok(passed)

@@ -14,7 +14,7 @@ use super::kind::ClusterKind;
 use super::valid::{
     CONTROLLERS, Config, Gate, Heap, JavaHome, JvmOption, Node, NodeTable, Property, QuorumKind, Tables,
 };
-use super::{combined, controller_listeners, ports, properties, security, this_node};
+use super::{combined, controller_listeners, controller_properties, ports, properties, security, this_node};
 
 /// The time that the safety check and the broker's stop have in a shutdown of the machine. systemd forces the shutdown
 /// after 30 minutes, and the quorum member must stop before that.
@@ -73,6 +73,7 @@ pub(super) fn validate(files: &Files<'_>, mut tables: Tables, this: usize) -> Re
     properties::each_node(files, &mut config, &tables.node)?;
     replace_placeholders(&mut config);
     combined::validate(files, &mut config)?;
+    controller_properties::warn_of_refused_nodes(files, &mut config);
     controller_listeners::validate(files, &config)?;
     security::validate(files, &mut config)?;
     ports::validate(files, &mut config)?;

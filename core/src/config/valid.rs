@@ -568,6 +568,8 @@ pub enum WarningKind {
     Ineffective,
     /// Two brokers advertise this address.
     SharedAddress(Endpoint),
+    /// The controllers' authorizer refuses the nodes, which have no login there.
+    NodesRefused,
     Other,
 }
 

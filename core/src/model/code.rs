@@ -53,6 +53,10 @@ codes! {
     HeapFull = "heap-full",
     /// A JVM runs, but would not start again.
     RestartFails = "restart-fails",
+    /// The files have an edit that deletes records, and the broker does not get it.
+    RetentionKept = "retention-kept",
+    /// The controller keeps `User:ANONYMOUS` as a super user.
+    ControllerOpen = "controller-open",
     DiskSlow = "disk-slow",
     CpuStarved = "cpu-starved",
     Swapping = "swapping",

@@ -1,5 +1,5 @@
-//! The faults of Kafka that a write of kafka-node can wake, or a command that it prints, and the releases that have them.
-//! `docs/development/writes.md` lists the writes, and the guard against each fault.
+//! The faults of Kafka on which a decision or a warning depends, and the releases that have them. Most are woken by a write
+//! of kafka-node, or a command that it prints: `docs/development/writes.md` lists those, and the guard against each.
 
 use super::Version;
 
@@ -20,10 +20,16 @@ pub enum KafkaFault {
     /// KAFKA-17492. A newer broker that registers with such a controller leaves out each feature that can be off. No
     /// controller raises those features until the broker has registered again.
     MissesFeatures,
-    /// KAFKA-13772. After a change of the number of fetchers, a partition can be with another thread than Kafka assumes.
-    MisplacesFetchers,
     /// KAFKA-19427. A broker allocates a whole `message.max.bytes` for each partition of the offsets that it leads.
     AllocatesWholeMessages,
+    /// KAFKA-21629. A log recovery takes any I/O error for corruption, and empties the segment. A producer snapshot that
+    /// does not fit on the disk is enough.
+    EmptiesSegments,
+    /// KAFKA-20732. A new leader of a tiered partition may count its local segments twice against `retention.bytes`, and
+    /// then deletes records on all replicas.
+    DeletesTieredRecords,
+    /// `ScramSaslServer` demands exactly the nonce that it has sent. librdkafka before 2.6.1 repeats its own part.
+    RefusesOldScramClients,
 }
 
 /// The first release with a fault, and the first one without it.
@@ -40,8 +46,12 @@ impl KafkaFault {
             KafkaFault::PausesCleaning => &[(ALWAYS, &[4, 2])],
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
             KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
-            KafkaFault::MisplacesFetchers => &[(ALWAYS, &[3, 3])],
             KafkaFault::AllocatesWholeMessages => &[(&[4, 0], &[4, 0, 1])],
+            KafkaFault::EmptiesSegments => &[(&[4, 0], &[4, 2, 3]), (&[4, 3], &[4, 3, 3]), (&[4, 4], &[4, 4, 1])],
+            KafkaFault::DeletesTieredRecords => {
+                &[(&[3, 6], &[4, 0, 3]), (&[4, 1], &[4, 1, 3]), (&[4, 2], &[4, 2, 3]), (&[4, 3], &[4, 3, 2])]
+            }
+            KafkaFault::RefusesOldScramClients => &[(&[4, 0], NOT_FIXED)],
         }
     }
 

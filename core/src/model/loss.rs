@@ -11,16 +11,18 @@ pub enum LossKind {
     Overridden,
     /// A power cut has taken the page cache of all in-sync replicas.
     Unwritten,
+    /// A log recovery has emptied a segment. It shares its code with [`LossKind::OnlyReplica`].
+    Emptied,
 }
 
 impl LossKind {
-    pub const ALL: [LossKind; 4] =
-        [LossKind::Truncated, LossKind::OnlyReplica, LossKind::Overridden, LossKind::Unwritten];
+    pub const ALL: [LossKind; 5] =
+        [LossKind::Truncated, LossKind::OnlyReplica, LossKind::Overridden, LossKind::Unwritten, LossKind::Emptied];
 
     pub fn code(self) -> &'static str {
         match self {
             LossKind::Truncated => "records-truncated",
-            LossKind::OnlyReplica => "records-lost",
+            LossKind::OnlyReplica | LossKind::Emptied => "records-lost",
             LossKind::Overridden => "records-abandoned",
             LossKind::Unwritten => "records-unwritten",
         }
@@ -36,6 +38,7 @@ impl LossKind {
                  truncate theirs if it becomes the leader"
             }
             LossKind::Unwritten => "a power cut or a reset may have hit all in-sync replicas",
+            LossKind::Emptied => "Kafka emptied a segment in its log recovery, after an I/O error or an invalid offset",
         }
     }
 
@@ -56,6 +59,10 @@ impl LossKind {
             LossKind::Unwritten => {
                 "produce the records from that time until the cut again, which kafka-node history has for each cut; check \
                  the offsets of the consumer groups"
+            }
+            LossKind::Emptied => {
+                "check the free space and the errors of that disk; the records return only if the leader is another \
+                 replica that has them; otherwise produce them again, and check the offsets of the consumer groups"
             }
         }
     }

@@ -40,6 +40,7 @@ impl WaitReason {
             | R::ProgramsGone { .. }
             | R::ReplicasLost { .. }
             | R::BrakeAwaited { .. }
+            | R::RecoveryNoRoom { .. }
             | R::MetadataOlder { .. }
             | R::Quorum { .. }
             | R::ControllerObserver { .. }

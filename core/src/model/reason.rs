@@ -48,6 +48,9 @@ pub enum WaitReason {
     /// The broker's disk was rescued, but the producers are not slowed yet.
     #[error("{text}")]
     BrakeAwaited { text: String },
+    /// A disk cannot take the files of a log recovery, and this release would then empty segments.
+    #[error("{text}")]
+    RecoveryNoRoom { text: String },
     /// A broker's copy of the metadata has changes that the controllers lack.
     #[error("{text}")]
     MetadataOlder { text: String },
@@ -261,6 +264,7 @@ impl WaitReason {
                 | WaitReason::Finding { .. }
                 | WaitReason::ProgramsGone { .. }
                 | WaitReason::ReplicasLost { .. }
+                | WaitReason::RecoveryNoRoom { .. }
                 | WaitReason::MetadataOlder { .. }
         )
     }
@@ -284,6 +288,7 @@ impl WaitReason {
             WaitReason::ProgramsGone { .. } => "programs-gone",
             WaitReason::ReplicasLost { .. } => "replicas-lost",
             WaitReason::BrakeAwaited { .. } => "brake-awaited",
+            WaitReason::RecoveryNoRoom { .. } => "recovery-no-room",
             WaitReason::MetadataOlder { .. } => "metadata-older",
             WaitReason::MemberStarting { role: Role::Controller } => "controller-starting",
             WaitReason::MemberStarting { .. } => "zookeeper-starting",

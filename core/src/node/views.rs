@@ -43,6 +43,7 @@ impl Node {
         let mut all = [&self.space.findings.shortages, self.resources.shortages(now)].concat();
         all.extend(self.write_back.risk.shortage());
         all.extend(restart);
+        all.extend(self.kept.iter().cloned());
         all
     }
 

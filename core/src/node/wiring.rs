@@ -44,6 +44,8 @@ pub struct Past {
     pub has_outdated_controller: bool,
     /// A file with a secret could not be read.
     pub lacks_secret: bool,
+    /// The warnings about what the JVMs keep from their last run (`config::Kept`).
+    pub kept: Vec<Shortage>,
 }
 
 /// Decides the automatic actions of one node.
@@ -65,6 +67,7 @@ pub struct Node {
     pub(super) storage: Storage,
     /// The last run of the combined JVM has only its controller, also while it stops.
     pub(super) runs_only_voter: bool,
+    pub(super) kept: Vec<Shortage>,
     reminders: Reminders,
     jobs: BTreeSet<JobKind>,
     /// Something has happened that the status line or the write-back may depend on.
@@ -98,6 +101,7 @@ impl Node {
             secrets: Secrets::new(now.moment, past.lacks_secret),
             storage: Storage::of(config),
             runs_only_voter: past.runs_only_voter,
+            kept: past.kept,
             reminders: Reminders::default(),
             jobs: BTreeSet::new(),
             has_changed: true,

@@ -5,6 +5,7 @@
 //! the machine.
 
 mod controller;
+pub mod deleting_edit;
 pub mod deletion;
 mod describe;
 pub mod diff;
@@ -25,6 +26,7 @@ pub mod memory;
 mod oauth;
 pub mod properties;
 pub mod records;
+pub mod release_faults;
 pub mod removed;
 pub mod renewal;
 pub mod rollback;

@@ -12,33 +12,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::model::settings::{Levels, Settings, temporary_text};
-use crate::model::{KafkaFault, Role};
+use crate::model::KafkaFault;
+use crate::model::settings::{Levels, Settings, temporary_text, temporary_value};
 
 use super::deletion::is_retention;
 use super::log_times::is_log_default;
 
-const FETCHERS: &str = "num.replica.fetchers";
 const MESSAGE_SIZE: &str = "message.max.bytes";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// One request may at most halve or double it (`DynamicThreadPool.validateReconfiguration`).
-    Threads,
-    Limit,
-}
-
 /// The controller in a combined JVM follows its broker's stored values, as it would follow the file.
-const KEYS: [(&str, Kind); 8] = [
-    ("background.threads", Kind::Threads),
-    ("max.connection.creation.rate", Kind::Limit),
-    ("max.connections", Kind::Limit),
-    ("max.connections.per.ip", Kind::Limit),
-    (MESSAGE_SIZE, Kind::Limit),
-    ("num.io.threads", Kind::Threads),
-    ("num.network.threads", Kind::Threads),
-    (FETCHERS, Kind::Threads),
-];
+const KEYS: [&str; 4] = ["max.connection.creation.rate", "max.connections", "max.connections.per.ip", MESSAGE_SIZE];
+
+/// A cluster may have temporary values for these, which are only deleted. With KRaft, a starting broker ignores all stored
+/// settings if a stored thread count is not within a factor of two of its file.
+const THREAD_COUNTS: [&str; 4] =
+    ["background.threads", "num.io.threads", "num.network.threads", "num.replica.fetchers"];
 
 /// The temporary value that each of these keys should have; `None` if it should have none.
 pub type Targets = BTreeMap<&'static str, Option<i64>>;
@@ -55,7 +43,6 @@ pub struct Broker<'a> {
     /// What it reports.
     pub levels: &'a Levels,
     pub release: &'a str,
-    pub quorum: Role,
 }
 
 /// Why a setting that Kafka could change while it runs takes a restart all the same.
@@ -69,13 +56,8 @@ pub enum NeedsRestart {
     Removed,
     NoNumber,
     Lowered,
-    /// Beyond this multiple of the value at the start.
-    LargeStep(i64),
     /// The operator has stored this key.
     Stored(String),
-    /// With KRaft, a starting broker ignores all stored settings if a stored thread count is not within a factor of two
-    /// of its file. The operator has stored this one, which must not lapse even for seconds.
-    Endangers(String),
     Fault(&'static str),
     Unsupported,
     /// The broker does not respond, or Kafka refuses a trial of the request.
@@ -83,16 +65,22 @@ pub enum NeedsRestart {
 }
 
 pub fn is_listed(key: &str) -> bool {
-    listed(key).is_some()
+    KEYS.contains(&key)
 }
 
-fn listed(key: &str) -> Option<(&'static str, Kind)> {
-    KEYS.into_iter().find(|(name, _)| *name == key)
+/// The number in a broker's stored `text` for `key`, if that is a temporary setting.
+pub fn marked_value(key: &str, text: &str) -> Option<i64> {
+    own_key(key).and(temporary_value(text))
+}
+
+/// The `key`, if a temporary value for it may exist.
+fn own_key(key: &str) -> Option<&'static str> {
+    KEYS.into_iter().chain(THREAD_COUNTS).find(|name| *name == key)
 }
 
 /// The listed keys whose value in `file` is not that in `running`.
 pub fn differing(running: &Settings, file: &Settings) -> Vec<&'static str> {
-    KEYS.into_iter().map(|(key, _)| key).filter(|key| running.get(*key) != file.get(*key)).collect()
+    KEYS.into_iter().filter(|key| running.get(*key) != file.get(*key)).collect()
 }
 
 /// Why a key that is not listed takes a restart.
@@ -119,10 +107,10 @@ pub fn targets<'k>(
 }
 
 fn target(key: &str, written: Option<&str>, broker: Broker<'_>) -> Result<(&'static str, Option<i64>), NeedsRestart> {
-    let (key, kind) = listed(key).ok_or_else(|| why_unlisted(key))?;
+    let key = KEYS.into_iter().find(|name| *name == key).ok_or_else(|| why_unlisted(key))?;
     let levels = broker.levels;
     check_release(key, broker.release)?;
-    check_stored(key, kind, broker)?;
+    check_stored(key, levels)?;
 
     let at_start = without_temporary(key, levels).ok_or(NeedsRestart::Unsupported)?;
     let value = match written {
@@ -131,22 +119,13 @@ fn target(key: &str, written: Option<&str>, broker: Broker<'_>) -> Result<(&'sta
         None if levels.file.contains_key(key) => return Err(NeedsRestart::Removed),
         None => at_start,
     };
-    let factor = most_thread_factor(broker.quorum);
     if value < levels.temporary.get(key).copied().unwrap_or(at_start) {
         Err(NeedsRestart::Lowered)
-    } else if kind == Kind::Threads && value > at_start * factor {
-        Err(NeedsRestart::LargeStep(factor))
     } else if written == levels.file.get(key).map(String::as_str) {
         Ok((key, None))
     } else {
         Ok((key, Some(value)))
     }
-}
-
-/// A stored value also applies while a broker starts, and only a running broker can delete it. So it must stay close to
-/// the file of the last start. With KRaft, a starting broker checks it like a request, and else ignores all stored settings.
-fn most_thread_factor(quorum: Role) -> i64 {
-    if quorum == Role::Controller { 2 } else { 4 }
 }
 
 fn plain_number(text: &str) -> Option<i64> {
@@ -159,9 +138,6 @@ fn check_release(key: &str, release: &str) -> Result<(), NeedsRestart> {
     if is_log_default(key) && KafkaFault::ForgetsTimes.is_in(release) {
         return Err(NeedsRestart::Fault("forget its retention (KAFKA-17584)"));
     }
-    if key == FETCHERS && KafkaFault::MisplacesFetchers.is_in(release) {
-        return Err(NeedsRestart::Fault("stop replicating a partition (KAFKA-13772)"));
-    }
     // The stored value would survive the way back to the former settings.
     if key == MESSAGE_SIZE && KafkaFault::AllocatesWholeMessages.is_in(release) {
         return Err(NeedsRestart::Fault("run out of memory at each start (KAFKA-19427)"));
@@ -169,28 +145,11 @@ fn check_release(key: &str, release: &str) -> Result<(), NeedsRestart> {
     Ok(())
 }
 
-fn check_stored(key: &str, kind: Kind, broker: Broker<'_>) -> Result<(), NeedsRestart> {
-    let stored = || broker.levels.broker.keys().chain(broker.levels.cluster.keys());
+fn check_stored(key: &str, levels: &Levels) -> Result<(), NeedsRestart> {
     let of_listener = |name: &str| name.starts_with("listener.name.") && name.ends_with(&format!(".{key}"));
-    if let Some(name) = stored().find(|name| *name == key || of_listener(name)) {
-        return Err(NeedsRestart::Stored(name.clone()));
-    }
-    match stored().find(|name| must_not_lapse(name, broker.levels)) {
-        Some(name) if kind == Kind::Threads && broker.quorum == Role::Controller => {
-            Err(NeedsRestart::Endangers(name.clone()))
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// Whether it does harm if a broker ignores this stored key for some seconds.
-fn must_not_lapse(key: &str, levels: &Levels) -> bool {
-    match key {
-        // Kafka 4 always has a default for the cluster.
-        "min.insync.replicas" => levels.broker.contains_key(key),
-        "cordoned.log.dirs" => levels.broker.get(key).is_some_and(|list| !list.trim().is_empty()),
-        "unclean.leader.election.enable" => true,
-        _ => is_retention(key) || key.starts_with("listener"),
+    match levels.broker.keys().chain(levels.cluster.keys()).find(|name| *name == key || of_listener(name)) {
+        Some(name) => Err(NeedsRestart::Stored(name.clone())),
+        None => Ok(()),
     }
 }
 
@@ -203,7 +162,7 @@ pub fn note(levels: &Levels, targets: &Targets) -> Note {
 /// Counts a stored value without the mark as temporary if it is in the `note`.
 pub fn claim_noted(levels: &mut Levels, note: &Note) {
     for (key, value) in note {
-        if is_listed(key) && levels.broker.get(key) == Some(&value.to_string()) {
+        if own_key(key).is_some() && levels.broker.get(key) == Some(&value.to_string()) {
             levels.broker.remove(key);
             levels.temporary.insert(key.clone(), *value);
         }
@@ -217,7 +176,7 @@ fn without_temporary(key: &str, levels: &Levels) -> Option<i64> {
 
 /// The targets at which a broker has no temporary setting.
 pub fn none_of(levels: &Levels) -> Targets {
-    levels.temporary.keys().filter_map(|key| Some((listed(key)?.0, None))).collect()
+    levels.temporary.keys().filter_map(|key| Some((own_key(key)?, None))).collect()
 }
 
 /// The next request on the way to `targets`. Empty if the broker is there.
@@ -229,9 +188,9 @@ pub fn next_request(targets: &Targets, levels: &Levels) -> Request {
         if stored == *target || levels.broker.contains_key(*key) {
             continue;
         }
-        let underlying = without_temporary(key, levels);
-        let step = match (listed(key), stored.or(underlying), target.or(underlying)) {
-            (Some((_, Kind::Threads)), Some(from), Some(to)) if from > 0 && !(from / 2..=from * 2).contains(&to) => {
+        // One request may at most halve or double a thread count (`DynamicThreadPool.validateReconfiguration`).
+        let step = match (stored, without_temporary(key, levels)) {
+            (Some(from @ 1..), Some(to)) if THREAD_COUNTS.contains(key) && !(from / 2..=from * 2).contains(&to) => {
                 Some(to.clamp(from / 2, from * 2))
             }
             _ => *target,
@@ -246,19 +205,13 @@ impl fmt::Display for NeedsRestart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NeedsRestart::DeletesRecords => f.write_str("it can delete records"),
-            NeedsRestart::NotListed => f.write_str("only thread counts and some limits change without one"),
+            NeedsRestart::NotListed => f.write_str("only connection limits and message.max.bytes change without one"),
             NeedsRestart::WithOthers => f.write_str("the broker restarts for another difference"),
             NeedsRestart::AfterRollback => f.write_str("the broker has gone back to its former settings"),
             NeedsRestart::Removed => f.write_str("its line was removed"),
             NeedsRestart::NoNumber => f.write_str("its value is not a plain number"),
             NeedsRestart::Lowered => f.write_str("a lower value could cut connections or lock kafka-node out"),
-            NeedsRestart::LargeStep(factor) => {
-                write!(f, "it is more than {factor} times the value with which the broker has started")
-            }
             NeedsRestart::Stored(key) => write!(f, "the cluster has a dynamic setting {key}"),
-            NeedsRestart::Endangers(key) => {
-                write!(f, "a stored thread count can make a starting broker ignore the dynamic setting {key}")
-            }
             NeedsRestart::Fault(harm) => write!(f, "this release of Kafka could otherwise {harm}"),
             NeedsRestart::Unsupported => f.write_str("the broker does not report its value"),
             NeedsRestart::Refused(error) => write!(f, "a trial of the change has failed: {error}"),

@@ -6,6 +6,7 @@ mod growth;
 pub mod look;
 mod producer_quota;
 pub mod quota_requests;
+pub mod recovery;
 pub mod reminders;
 pub mod rescue;
 pub mod reserve;

@@ -9,12 +9,14 @@ mod builder;
 mod codes_and_words;
 #[path = "../../../tests/support/codes_in_source.rs"]
 mod codes_in_source;
+mod deleting_edit;
 mod handover;
 mod moves;
 mod placement;
 mod rebuild;
 mod recover;
 mod recover_consent;
+mod release_faults;
 mod retention;
 mod safety;
 mod shared_topic;

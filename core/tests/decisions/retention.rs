@@ -11,11 +11,11 @@ use kafka_node_core::takeover::irreversible::{forgotten, of_takeover, of_way_bac
 use crate::builder::{THREE_NODES, facts, read};
 
 /// From lines that `|` separates.
-fn settings(text: &str) -> Settings {
+pub fn settings(text: &str) -> Settings {
     text.split('|').filter_map(|it| it.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
 }
 
-fn config(written: &str) -> kafka_node_core::config::Config {
+pub fn config(written: &str) -> kafka_node_core::config::Config {
     let lines: String = settings(written).iter().map(|(key, value)| format!("'{key}' = '{value}'\n")).collect();
     read("kafkanode1", &format!("[kafka.properties]\n{lines}{THREE_NODES}"))
 }
@@ -24,7 +24,7 @@ fn broker(written: &str) -> ServiceSpec {
     make(config(written), facts("11.0.24")).service(Role::Kafka).expect("a broker").clone()
 }
 
-fn rendered(written: &str) -> Settings {
+pub fn rendered(written: &str) -> Settings {
     properties::parse(broker(written).files[0].text.as_bytes()).into_iter().collect()
 }
 

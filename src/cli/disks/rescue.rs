@@ -7,12 +7,15 @@ use crate::cli::Exit;
 use crate::cli::common::{confirm, fail, log_change, print, print_remark, user_and_node};
 use crate::config::Config;
 use crate::model::{Code, MIB, Priority, ServiceState, size};
+use crate::preflight::plan_here;
 use crate::report::ask::{self, ControlError};
 use crate::report::status::StatusReport;
+use crate::space::recovery;
 use crate::space::rescue::{Disk, disks, empty_log, is_full, remove_empty_log};
 use crate::space::reserve::Found;
 
 const UNCHANGED: &str = "nothing was changed";
+const MAKE_ROOM: &str = "remove files that are not Kafka's, or enlarge the disk";
 const NEXT: &str = "next:
   1. run kafka-node disks rescue on each other full node; kafka-node why says what a node waits for
   2. kafka-node disks shows the largest topics: shorten a retention, or add a disk; the reserve may last only minutes
@@ -37,7 +40,10 @@ pub(super) fn rescue(config: &Config, yes: bool) -> Exit {
     for disk in &disks {
         print(&describe(disk));
     }
-    disks.retain(|disk| is_full(disk.room) || disk.reserve == Found::Released);
+    // Without Java or Kafka no JVM starts, whatever the disks have.
+    let plan = plan_here(config.clone()).ok();
+    let lack_of = |disk: &Disk| recovery::lack_of(plan.as_ref()?, disk);
+    disks.retain(|disk| is_full(disk.room) || disk.reserve == Found::Released || lack_of(disk).is_some());
     if disks.is_empty() {
         let help = "help: kafka-node disks shows the disks of all nodes, and their largest topics";
         return fail(Exit::No, &format!("{UNCHANGED}: no disk of this node is so full that a reserve helps\n  {help}"));
@@ -49,10 +55,11 @@ pub(super) fn rescue(config: &Config, yes: bool) -> Exit {
             return exit;
         }
     }
-    carry_out(config, &mut disks)
+    carry_out(config, &mut disks, lack_of)
 }
 
-fn carry_out(config: &Config, disks: &mut [Disk]) -> Exit {
+/// `lack_of` says what a disk lacks for a log recovery that must not fail.
+fn carry_out(config: &Config, disks: &mut [Disk], lack_of: impl Fn(&Disk) -> Option<String>) -> Exit {
     let awaiting =
         |disks: &[Disk]| disks.iter().filter(|it| it.has_partitions(config) && it.reserve != Found::Released).count();
     let before = awaiting(disks);
@@ -65,6 +72,10 @@ fn carry_out(config: &Config, disks: &mut [Disk]) -> Exit {
     for disk in disks.iter_mut() {
         if let Err(text) = release(config, disk) {
             exit = fail(Exit::No, &text);
+        } else if let Some(lack) = lack_of(disk) {
+            print(&format!("{} still {lack}, so Kafka waits: {MAKE_ROOM}", disk.name()));
+        } else if disk.room.free < MIB || disk.room.free_inodes == Some(0) {
+            print(&format!("{} is still full: {MAKE_ROOM}", disk.name()));
         }
     }
     // A repeated command must not interrupt the start that the first one has led to.
@@ -135,9 +146,6 @@ fn release(config: &Config, disk: &mut Disk) -> Result<(), String> {
         && remove_empty_log(config, &log).is_ok()
     {
         print(&format!("removed the empty file {}, at which ZooKeeper would exit", log.display()));
-    }
-    if disk.room.free < MIB || disk.room.free_inodes == Some(0) {
-        print(&format!("{name} is still full: remove files that are not Kafka's, or enlarge the disk"));
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::jvm::former::Record;
 use crate::jvm::started;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::chosen_security::{self, guess_file};
-use crate::machine::{chosen_logins, protections};
+use crate::machine::{chosen_logins, kept_anonymous, protections};
 use crate::model::{Priority, Role};
 use crate::runtime::child::change_by_cluster;
 
@@ -103,5 +103,22 @@ fn correct_guess(config: &Config) {
         let text = "the other brokers still have their old ports, which this new machine lacks: run kafka-node apply, or \
                     systemctl restart kafka-node";
         print_remark(Priority::Warning, text);
+    }
+}
+
+/// The controller keeps `User:ANONYMOUS` as a super user only while each of its runs has needed that.
+pub(super) fn with_anonymous_of_last_run(source: &SourceArgs, config: Config) -> Result<Config, Exit> {
+    let Some(record) = Record::read(&config.paths.state_dir, Role::Controller) else { return Ok(config) };
+    let is_kept = record.had_anonymous(&config);
+    if let Err(error) = kept_anonymous::store(&config, is_kept) {
+        let text = format!(
+            "cannot write to [paths] state_dir, so commands may misjudge the controller's super users: {error}"
+        );
+        print_remark(Priority::Warning, &text);
+    }
+    match (config.origin.kept.anonymous, is_kept) {
+        (false, true) => Ok(config.keeping_anonymous()),
+        (true, false) => load(source),
+        (false, false) | (true, true) => Ok(config),
     }
 }

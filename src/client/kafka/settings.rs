@@ -11,9 +11,8 @@ use kafka_protocol::messages::{self as api, ApiKey};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::model::BrokerId;
-use crate::model::settings::temporary_value;
 pub use crate::model::settings::{Alteration, Levels, Resource, Settings};
-use crate::plan::temporary::is_listed;
+use crate::plan::temporary::marked_value;
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::requests::{DESCRIBE_CONFIGS, Reason};
@@ -67,7 +66,7 @@ impl BrokerClient {
             let mut levels = Levels::default();
             for synonym in result.configs.iter().flat_map(|config| &config.synonyms) {
                 let value = synonym.value.as_ref().map_or("", |value| value.as_str());
-                if let (2, true, Some(value)) = (synonym.source, is_listed(&synonym.name), temporary_value(value)) {
+                if let (2, Some(value)) = (synonym.source, marked_value(&synonym.name, value)) {
                     levels.temporary.insert(synonym.name.as_str().to_owned(), value);
                     continue;
                 }

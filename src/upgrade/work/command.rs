@@ -15,6 +15,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::bridge_version;
 use crate::model::Objection;
 use crate::model::ObjectionCode::{ClusterUnavailable, Interrupted, NodeLeaves, NodeNotStopped, NodeSilent};
+use crate::plan::release_faults;
 use crate::report::ask;
 use crate::upgrade::kraft::proofs;
 use crate::upgrade::settings::apply;
@@ -198,7 +199,7 @@ impl<O: Operator> Command<'_, O> {
         mut known: Known,
         is_dry_run: bool,
     ) -> Result<Begun, CommandError> {
-        let Planned { upgrade, notes } = loop {
+        let Planned { upgrade, mut notes } = loop {
             known.documents_moved = self.store.has_moved();
             match plan(request, &known) {
                 Ok(planned) => break planned,
@@ -209,6 +210,9 @@ impl<O: Operator> Command<'_, O> {
                 Err(Unplanned::Needs(need)) => self.find_out(need, request, &mut known).await?,
             }
         };
+        let from = Vec::from_iter(upgrade.nodes.iter().map(|node| node.runs.kafka.as_str()));
+        let faults = release_faults::of_upgrade(self.config, &from, &upgrade.to.kafka);
+        notes.extend(faults.iter().map(|fault| format!("{}; {}", fault.text, fault.remedy)));
         self.operator.show(&upgrade, &notes);
         if upgrade.stages.is_empty() {
             return Ok(Begun::NothingToDo);

@@ -338,8 +338,8 @@ fn a_newer_zookeeper_deletes_its_last_empty_log_itself() {
 
 #[test]
 fn the_file_that_a_guard_names_lets_the_service_start_with_all_its_directories() {
-    // Those guards ask the cluster, so their files need real brokers. The last one needs a supervisor.
-    let elsewhere = [Guard::ReplicasLost, Guard::BrakeAwaited, Guard::ReferenceUnresolved];
+    // Those guards ask the cluster, so their files need real brokers. The last two need a supervisor.
+    let elsewhere = [Guard::ReplicasLost, Guard::BrakeAwaited, Guard::RecoveryNoRoom, Guard::ReferenceUnresolved];
     for guard in Guard::ALL.iter().filter(|guard| !elsewhere.contains(guard)) {
         let Some(file) = guard.ignore_file() else { continue };
         let (code, role, change) = CASES.iter().find(|(code, ..)| *code == guard.code()).expect(&file);

@@ -47,6 +47,7 @@ const ELSEWHERE: &[&str] = &[
     "metadata-older",
     "replicas-lost",
     "brake-awaited",
+    "recovery-no-room",
     "programs-gone",
     "keytab-unreadable",
     "login-invalid",
@@ -86,6 +87,7 @@ const ELSEWHERE: &[&str] = &[
     "topic-retention-held",
     "topic-settings-unknown",
     "kafka-several-directories",
+    "kafka-fault",
     "kafka-untried",
     "zookeeper-line",
 ];

@@ -84,7 +84,7 @@ fn judged_after(before: Option<&Plan>, edit: impl FnOnce() -> Plan, ask: Ask) ->
 
 #[test]
 fn a_dangerous_file_is_refused_unless_the_jvms_run_with_it() {
-    let files: [(&[&str], &[&str], &str); 8] = [
+    let files: [(&[&str], &[&str], &str); 9] = [
         (&[], &[ACL], "brokers-denied"),
         (&[SASL], &[SASL, ACL], "brokers-denied"),
         (&[KRAFT, SASL, VOTE], &[KRAFT, SASL, VOTE, STANDARD, BROKER, EVERYONE], "controllers-denied"),
@@ -94,6 +94,7 @@ fn a_dangerous_file_is_refused_unless_the_jvms_run_with_it() {
             "controllers-denied",
         ),
         (&[KRAFT, ALONE], &[KRAFT, ALONE, SASL, VOTE, STANDARD, BROKER], "brokers-denied"),
+        (&[KRAFT, SASL], &[KRAFT, SASL, STANDARD, BROKER], "controllers-denied"),
         (&[KRAFT], &[KRAFT, ACL, ALL], "authorizer-needs-zookeeper"),
         (&[], &[SET_ACL], "zookeeper-acl-login"),
         (&[ACL, ALL, "P.listeners = 'PLAINTEXT://:9092,SSL://:9096'"], &[ACL, ALL, WITH_SSL], "anonymous-super-user"),
@@ -109,15 +110,16 @@ fn a_dangerous_file_is_refused_unless_the_jvms_run_with_it() {
 fn what_may_work_is_not_refused() {
     let both = "P.listeners = 'PLAINTEXT://:9092,SASL_PLAINTEXT://:9094'";
     let second = "controller.second_listener = 'VOTE:SASL_PLAINTEXT'\ncontroller.second_port = 9095";
+    let open_controllers = "controller.properties.'super.users' = 'User:ANONYMOUS'";
     let files: [(&[&str], &str); 11] = [
         (&[ACL, ALL, both], ""),
         (&[KRAFT, STANDARD, ALL, both, second], ""),
         (&[KRAFT, STANDARD, ALL, SASL, VOTE], ""),
-        (&[KRAFT, STANDARD, BROKER, SASL], ""),
+        (&[KRAFT, STANDARD, BROKER, SASL, open_controllers], ""),
         (&["P.authorizer.class.name = 'com.example.Authorizer'"], ""),
         (&[ACL, ALL, WITH_SSL, "P.listener.name.ssl.ssl.client.auth = 'required'"], ""),
         (&[ACL, EVERYONE], "Warn brokers-denied"),
-        (&[KRAFT, STANDARD, ALONE], "Warn brokers-denied"),
+        (&[KRAFT, STANDARD, ALONE, open_controllers], "Warn brokers-denied"),
         (&[ACL, "P.principal.builder.class = 'com.example.Builder'"], "Note not-known"),
         (&[ACL, ALL, "P.listeners = 'PLAINTEXT://:9092,SSL://:9096'"], "Warn anonymous-super-user"),
         (&[SET_ACL, "kafka.jvm_options = ['-Dzookeeper.sasl.clientconfig=Own']"], "Warn zookeeper-acl-login"),

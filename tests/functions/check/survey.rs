@@ -370,6 +370,7 @@ fn kraft_is_supported_from_kafka_3_6_on() {
     };
     assert_eq!(judged("3.5.2", "'/a'"), ["kafka-untried"]);
     assert_eq!(judged("3.6.2", "'/a', '/b'"), ["kafka-several-directories"]);
+    assert_eq!(judged("4.4.0", "'/a'"), ["kafka-fault"]);
     assert!(judged("3.6.2", "'/a'").is_empty() && judged("3.7.2", "'/a', '/b'").is_empty());
 }
 

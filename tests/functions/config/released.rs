@@ -95,8 +95,8 @@ fn what_controllers_decide_is_said_to_them_too() {
         "{of_brokers}\"authorizer.class.name\" = \"org.apache.kafka.metadata.authorizer.StandardAuthorizer\"\n"
     );
     let users = |more: &str| given(&format!("{authorizer}{more}")).into_iter().find(|it| it.starts_with("super.users"));
-    assert_eq!(users("").as_deref(), Some("super.users=User:ANONYMOUS"));
-    assert_eq!(users("\"super.users\" = \"User:admin;\"").as_deref(), Some("super.users=User:admin;User:ANONYMOUS"));
+    assert_eq!(users(""), None);
+    assert_eq!(users("\"super.users\" = \"User:admin;\"").as_deref(), Some("super.users=User:admin;"));
     let own = "[controller.properties]\n\"super.users\" = \"User:me\"";
     assert_eq!(users(own).as_deref(), Some("super.users=User:me"), "what is said to controllers alone counts");
 }

@@ -59,14 +59,35 @@ fn a_controller_with_its_own_key_store_gets_no_tls_setting_of_the_broker() {
 }
 
 #[test]
-fn anonymous_is_a_super_user_only_while_a_listener_has_no_authentication() {
-    for (more, users) in [
-        (SASL.to_owned(), "User:broker"),
-        (format!("{TLS}controller.properties.'ssl.client.auth' = 'required'"), "User:broker"),
-        (TLS.to_owned(), "User:broker;User:ANONYMOUS"),
-        (format!("{SASL}controller.second_listener = 'CONTROLLER:PLAINTEXT'"), "User:broker;User:ANONYMOUS"),
+fn no_controller_gets_anonymous_as_a_super_user() {
+    for more in ["", TLS, SASL] {
+        assert_eq!(rendered(Role::Controller, more)["super.users"], "User:broker", "{more}");
+        let warnings = read(CLUSTER, more).expect("valid").warnings;
+        assert_eq!(warnings.iter().any(|it| it.text.contains("as User:ANONYMOUS")), more != SASL, "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_controller_that_had_anonymous_keeps_it_until_the_operator_decides() {
+    let own_list = |users: &str| format!("controller.properties.'super.users' = '{users}'");
+    for (more, users, is_kept) in [
+        (String::new(), "User:broker;User:ANONYMOUS", true),
+        (TLS.to_owned(), "User:broker;User:ANONYMOUS", true),
+        (format!("{SASL}controller.second_listener = 'CONTROLLER:PLAINTEXT'"), "User:broker;User:ANONYMOUS", true),
+        (SASL.to_owned(), "User:broker", false),
+        (format!("{TLS}controller.properties.'ssl.client.auth' = 'required'"), "User:broker", false),
+        (own_list("User:ANONYMOUS"), "User:ANONYMOUS", false),
+        (own_list("User:me"), "User:me", false),
     ] {
-        assert_eq!(rendered(Role::Controller, &more)["super.users"], users, "{more}");
+        let config = read(CLUSTER, &more).expect("valid").keeping_anonymous();
+        assert_eq!(config.open_controller().is_some(), is_kept, "{more}");
+        assert_eq!(config.origin.config().expect("valid"), config, "a child has the same");
+        let plan = make(config, facts("17.0.15"));
+        let of = |role| BTreeMap::from_iter(parse(plan.service(role).expect("a JVM").files[0].text.as_bytes()));
+        assert_eq!(
+            (of(Role::Controller)["super.users"].as_str(), of(Role::Kafka)["super.users"].as_str()),
+            (users, "User:broker")
+        );
     }
 }
 

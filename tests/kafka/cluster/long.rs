@@ -5,6 +5,7 @@ mod addresses;
 mod aged;
 mod combined;
 mod company;
+mod deleting_edit;
 mod edits;
 mod emergencies;
 mod ensemble;

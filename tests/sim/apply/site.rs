@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_node_core::apply::begin::Planner;
 use kafka_node_core::apply::cluster_facts::ClusterFacts;
-use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED, Survey};
 use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::planning::{self, Known, Planned};
 use kafka_node_core::apply::report::NodeReport;
@@ -31,10 +31,10 @@ use super::process::Link;
 use super::world::{World, name};
 
 impl Site for Link {
-    async fn examine(&mut self, sets_up: Option<&str>) -> Result<NodeReport, String> {
+    async fn examine(&mut self, question: &Survey) -> Result<NodeReport, String> {
         self.step().await;
         let mut world = self.world.borrow_mut();
-        let Some(fingerprint) = sets_up else { return Ok(world.report(self.node)) };
+        let Some(fingerprint) = question.sets_up.as_deref() else { return Ok(world.report(self.node)) };
         let is_planned = world.config.fingerprint == fingerprint;
         world.machines[self.node].is_closed &= !is_planned;
         world.note("setup", |_| name(self.node).to_string());

@@ -42,7 +42,7 @@ enum Part {
     Roll,
     /// roll restart and apply with --together 2; only with --racks
     Together,
-    /// apply of three settings that Kafka can change while it runs
+    /// apply of a setting that Kafka can change while it runs
     Settings,
     /// apply of a setting that needs a restart
     Restart,
@@ -93,10 +93,8 @@ fn measure(site: &mut Site, part: Part) -> Result<()> {
             site.time("apply --together 2", |site| site.run(&["apply", "--yes", "--together", "2"]))
         }
         Part::Settings => {
-            let settings =
-                ["\"num.io.threads\" = 12", "\"num.replica.fetchers\" = 2", "\"message.max.bytes\" = 2000000"];
-            site.edit("settings", &format!("[kafka.properties]\n{}\n", settings.join("\n")))?;
-            site.time("apply: three settings that need no restart", |site| site.run(&APPLY))
+            site.edit("settings", "[kafka.properties]\n\"message.max.bytes\" = 2000000\n")?;
+            site.time("apply: a setting that needs no restart", |site| site.run(&APPLY))
         }
         Part::Restart => {
             site.edit("restart", "[kafka.properties]\n\"queued.max.requests\" = 600\n")?;

@@ -2,6 +2,7 @@
 //! `kafka-node disks rescue` brings them back.
 
 mod flood;
+mod recovery;
 
 use std::fs;
 use std::ops::RangeInclusive;

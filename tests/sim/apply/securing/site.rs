@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kafka_node_core::apply::begin::Planner;
 use kafka_node_core::apply::cluster_facts::ClusterFacts;
-use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED};
+use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED, Survey};
 use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::planning::{Known, Planned, Request};
 use kafka_node_core::apply::report::{NodeReport, Restart};
@@ -36,7 +36,7 @@ use super::settings::{Files, MEMBERS, Quorum, Settings};
 use super::world::World;
 
 impl Site for Link<World> {
-    async fn examine(&mut self, _: Option<&str>) -> Result<NodeReport, String> {
+    async fn examine(&mut self, _: &Survey) -> Result<NodeReport, String> {
         self.step().await;
         Ok(self.world.borrow().report(self.node))
     }

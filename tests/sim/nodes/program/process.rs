@@ -91,6 +91,7 @@ impl World {
         };
         let spent = state.spent.iter().map(|(action, at)| (*action, to_duration(self.now - at))).collect();
         Past {
+            kept: Vec::new(),
             runs: FoundRuns { runs: state.runs.iter().map(find).collect() },
             switches: state.switches.clone(),
             events: vec![Event::Recalled { spent }],

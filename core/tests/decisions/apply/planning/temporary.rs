@@ -19,7 +19,7 @@ fn levels(file: &str, stored: &str) -> Levels {
     let built_in = settings("num.io.threads=8 num.replica.fetchers=1 message.max.bytes=1000 max.connections=50");
     let mut levels = Levels { file: settings(file), built_in, ..Levels::default() };
     for (key, text) in settings(stored) {
-        match temporary_value(&text) {
+        match temporary::marked_value(&key, &text) {
             Some(value) => _ = levels.temporary.insert(key, value),
             None => _ = levels.broker.insert(key, text),
         }
@@ -28,9 +28,9 @@ fn levels(file: &str, stored: &str) -> Levels {
 }
 
 /// `edit` is `KEY=VALUE`, or a key without a line.
-fn way(edit: &str, levels: &Levels, release: &str, quorum: Role) -> Result<Option<i64>, NeedsRestart> {
+fn way(edit: &str, levels: &Levels, release: &str) -> Result<Option<i64>, NeedsRestart> {
     let key = edit.split('=').next().unwrap();
-    let found = temporary::targets(&[key], &settings(edit), temporary::Broker { levels, release, quorum });
+    let found = temporary::targets(&[key], &settings(edit), temporary::Broker { levels, release });
     found.map(|targets| targets[key]).map_err(|mut obstacles| obstacles.remove(0).1)
 }
 
@@ -38,22 +38,14 @@ fn way(edit: &str, levels: &Levels, release: &str, quorum: Role) -> Result<Optio
 fn only_safe_edits_need_no_restart() {
     use NeedsRestart::*;
     let of_listener = "listener.name.a.max.connections";
-    let unclean = "unclean.leader.election.enable";
     for (edit, file, stored, wanted) in [
-        ("num.io.threads=16", "", "", Ok(Some(16))),
-        ("num.io.threads=17", "", "num.io.threads=+016", Err(LargeStep(2))),
-        ("num.io.threads=7", "", "", Err(Lowered)),
-        ("num.io.threads=6", "num.io.threads=6", "num.io.threads=+012", Err(Lowered)),
-        ("num.io.threads", "", "num.io.threads=+012", Err(Lowered)),
-        ("num.io.threads=9", "", "min.insync.replicas=2", Err(Endangers("min.insync.replicas".into()))),
-        ("num.io.threads=9", "", "cordoned.log.dirs=/a", Err(Endangers("cordoned.log.dirs".into()))),
-        ("num.io.threads=9", "", "cordoned.log.dirs=", Ok(Some(9))),
-        ("num.io.threads=9", "", &format!("{unclean}=false"), Err(Endangers(unclean.into()))),
-        ("num.io.threads", "num.io.threads=6", "", Err(Removed)),
-        ("num.io.threads=016", "", "", Err(NoNumber)),
-        ("num.io.threads=${env:N}", "", "", Err(NoNumber)),
-        ("num.io.threads=16", "", "num.io.threads=16", Err(Stored(THREADS.into()))),
-        ("num.io.threads=16", "", "log.retention.ms=5", Err(Endangers("log.retention.ms".into()))),
+        ("max.connections=600", "", "", Ok(Some(600))),
+        ("max.connections=49", "", "", Err(Lowered)),
+        ("max.connections=60", "max.connections=60", "max.connections=+0120", Err(Lowered)),
+        ("max.connections", "max.connections=60", "", Err(Removed)),
+        ("max.connections=060", "", "", Err(NoNumber)),
+        ("max.connections=${env:N}", "", "", Err(NoNumber)),
+        ("max.connections=60", "", "max.connections=60", Err(Stored("max.connections".into()))),
         ("message.max.bytes=9000000", "", "log.retention.ms=5", Ok(Some(9_000_000))),
         ("message.max.bytes=999", "", "", Err(Lowered)),
         ("message.max.bytes=1500", "", "message.max.bytes=+02000", Err(Lowered)),
@@ -63,26 +55,30 @@ fn only_safe_edits_need_no_restart() {
         ("log.retention.ms=99", "log.retention.ms=9", "", Err(DeletesRecords)),
         ("min.insync.replicas=2", "", "", Err(NotListed)),
     ] {
-        assert_eq!(way(edit, &levels(file, stored), "4.4.0", Role::Controller), wanted, "{edit} {file} {stored}");
+        assert_eq!(way(edit, &levels(file, stored), "4.4.0"), wanted, "{edit} {file} {stored}");
     }
-    let with_default = Levels { cluster: settings("num.io.threads=8"), ..levels("", "") };
-    assert_eq!(way("num.io.threads=9", &with_default, "4.4.0", Role::Controller), Err(Stored(THREADS.into())));
-    assert_eq!(way("num.io.threads=9", &levels("", "log.retention.ms=5"), "2.6.0", Role::ZooKeeper), Ok(Some(9)));
-    let of_kafka_4 = Levels { cluster: settings("min.insync.replicas=1"), ..levels("", "") };
-    assert_eq!(way("num.io.threads=9", &of_kafka_4, "4.4.0", Role::Controller), Ok(Some(9)));
-    assert_eq!(way("num.io.threads=32", &levels("", ""), "2.6.0", Role::ZooKeeper), Ok(Some(32)));
-    assert_eq!(way("num.io.threads=33", &levels("", ""), "2.6.0", Role::ZooKeeper), Err(LargeStep(4)));
+    let with_default = Levels { cluster: settings("max.connections=50"), ..levels("", "") };
+    assert_eq!(way("max.connections=60", &with_default, "4.4.0"), Err(Stored("max.connections".into())));
     let all =
         settings("log.retention.bytes=1 log.segment.bytes=1 log.roll.ms=1 log.cleanup.policy=1 max.connections=1");
     assert_eq!(temporary::differing(&Settings::new(), &all), ["max.connections"]);
 }
 
 #[test]
+fn each_thread_count_needs_a_restart() {
+    for key in ["background.threads", THREADS, "num.network.threads", "num.replica.fetchers"] {
+        let (levels, edit) = (levels(&format!("{key}=1"), ""), format!("{key}=2"));
+        for release in ["2.6.0", "3.9.1", "4.4.0"] {
+            assert_eq!(way(&edit, &levels, release), Err(NeedsRestart::NotListed), "{key} on {release}");
+        }
+    }
+}
+
+#[test]
 fn a_release_with_a_fault_keeps_the_restart() {
-    let works = |edit, release| way(edit, &levels("", ""), release, Role::ZooKeeper).is_ok();
+    let works = |edit, release| way(edit, &levels("", ""), release).is_ok();
     let releases = ["", "2.6.0", "3.6.2", "3.8.0", "3.9.1"];
     assert_eq!(releases.map(|it| works("message.max.bytes=2000", it)), [false, false, false, false, true]);
-    assert_eq!(releases.map(|it| works("num.replica.fetchers=2", it)), [false, false, true, true, true]);
     assert_eq!(["4.0.0", "4.0.1"].map(|it| works("message.max.bytes=2000", it)), [false, true]);
 }
 
@@ -101,8 +97,7 @@ fn steps(mut levels: Levels, targets: &Targets) -> Vec<Option<i64>> {
 }
 
 #[test]
-fn a_thread_count_at_most_halves_or_doubles_on_the_way_there_and_back() {
-    assert_eq!(steps(levels("num.io.threads=3", ""), &[(THREADS, Some(11))].into()), [Some(6), Some(11)]);
+fn a_stored_thread_count_is_deleted_in_steps_that_at_most_halve_or_double_it() {
     let after_start = levels("num.io.threads=3", "num.io.threads=+032");
     assert_eq!(steps(after_start.clone(), &none_of(&after_start)), [Some(16), Some(8), Some(4), None]);
     for (file, stored) in (1..40).flat_map(|file| (1..40).map(move |stored| (file, stored))) {
@@ -141,7 +136,7 @@ fn each_set_of_differences_has_its_own_first_broker() {
         Restart { role: Role::Kafka, reasons: vec!["edited".to_owned()], keys }
     };
     let case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BROKER], 3).all(|report| {
-        let keys = ["max.connections", "num.network.threads"];
+        let keys = ["max.connections", "message.max.bytes"];
         report.restarts = vec![restart(if report.node == "n1" { &keys[..1] } else { &keys[..] })];
         report.needs_no_restart = true;
     });
@@ -165,7 +160,7 @@ fn each_set_of_differences_has_its_own_first_broker() {
 
 #[test]
 fn the_first_broker_goes_alone_and_a_planned_pause_keeps_the_restarts() {
-    let restart = Restart { role: Role::Kafka, reasons: vec!["num.io.threads: 8 -> 9".to_owned()], keys: None };
+    let restart = Restart { role: Role::Kafka, reasons: vec!["max.connections: 8 -> 9".to_owned()], keys: None };
     let mut case = Case::new(DYNAMIC, &[BOTH, BOTH, BOTH, BROKER], 3)
         .all(|report| report.restarts = vec![restart.clone()])
         .all(|report| report.needs_no_restart = report.node != "n2");

@@ -96,20 +96,18 @@ mod variants {
         let first = Edit { threads: 4, connections: 100, bytes: size(1_000_000) };
         story.write(first, "0s");
         let said = story.apply("the change is done");
-        assert!(said.contains("a restart changes max.connections.per.ip") && said.contains("a lower value"), "{said}");
+        assert!(said.contains("a restart changes num.io.threads"), "{said}");
         story.other_threads = [1, 2].map(|n| {
             let status = story.tour.bed.until(n, "ready", START, ready);
             threads_of(pid_of(&status, "kafka").expect("a broker")) - first.io_threads(n)
         });
 
-        // With ZooKeeper the threads need two steps.
-        let most_threads = if release == KAFKA_2_6 { 16 } else { 8 };
-        let second = Edit { threads: most_threads, connections: 120, bytes: size(2_000_000) };
+        let second = Edit { connections: 120, bytes: size(2_000_000), ..first };
         let before = brokers(&story.tour.bed);
         story.write(second, "0s");
         story.apply("change kafka on kafkanode2 without a restart");
         [1, 2].into_iter().for_each(|n| story.expect(n, second, "apply"));
-        story.tour.run("plan --diff", &format!("num.io.threads: {most_threads}"));
+        story.tour.run("plan --diff", "max.connections.per.ip: 120");
         story.apply("nothing to do");
         let has_pending = || say(&story.tour.bed, 1, &["status", "--cluster"]).1.contains("needs a restart");
         story.tour.bed.until(1, "without a pending restart", START, |_| !has_pending());
@@ -126,10 +124,13 @@ mod variants {
         story.alter(2, "--delete-config log.cleaner.backoff.ms");
         story.apply("nothing to do");
 
+        // A temporary thread count that the cluster has is deleted like the others.
+        story.alter(2, "--add-config num.io.threads=+08");
+
         // An edit that goes back is a difference, although the broker has started with that value.
-        let back = Edit { threads: first.threads, ..second };
+        let back = Edit { connections: first.connections, ..second };
         story.write(back, "0s");
-        let said = story.apply(&format!("num.io.threads: {most_threads} -> 4"));
+        let said = story.apply("max.connections.per.ip: 120 -> 100");
         assert!(said.contains("a lower value") && !said.contains("without a restart"), "{said}");
         [1, 2].into_iter().for_each(|n| story.expect(n, back, "the way back"));
         let stored = story.stored();
@@ -157,16 +158,16 @@ mod variants {
         story.apply("nothing to do");
 
         // A value of the operator keeps the restart, and stays.
-        story.alter(1, "--add-config num.io.threads=5");
-        story.tour.bed.until_printed(1, "check", "dynamic setting of 5");
-        story.write(Edit { threads: 5, ..last }, "0s");
-        let said = story.apply("has a dynamic setting num.io.threads");
+        story.alter(1, "--add-config max.connections.per.ip=110");
+        story.tour.bed.until_printed(1, "check", "dynamic setting of 110");
+        story.write(Edit { connections: 110, ..last }, "0s");
+        let said = story.apply("has a dynamic setting max.connections.per.ip");
         assert!(
             said.contains("restart kafka on kafkanode1\n") && said.contains("kafkanode2 without a restart"),
             "{said}"
         );
         is_healthy(&story.tour.bed);
-        assert!(story.stored().contains("DYNAMIC_BROKER_CONFIG:num.io.threads=5"));
+        assert!(story.stored().contains("DYNAMIC_BROKER_CONFIG:max.connections.per.ip=110"));
         story.tour.census("a restart beside a value of the operator");
         story.tour.end(&[]);
     }
