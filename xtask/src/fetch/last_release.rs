@@ -12,7 +12,7 @@ use crate::task::Task;
 use crate::{files, process};
 
 /// The commit of the last release. The first change of the program after a release also changes this line.
-const COMMIT: &str = "d08683e45d3c9f66649efcf40870ead735e28f0e"; // 0.7.0
+const COMMIT: &str = "8dafc6b4ab2be648941960352fbbab0408e623ba"; // 0.8.0
 
 /// The path of the program. `prepare` is called before a build, to compile the libraries of this source tree.
 pub fn last_release(task: &Task, prepare: impl FnOnce() -> Result<()>) -> Result<PathBuf> {

@@ -1,5 +1,5 @@
 //! Three nodes of an open cluster change from the last release of kafka-node to this build, one by one and under load.
-//! They get their key, complete what the last release has begun, and go back.
+//! They complete what the last release has begun, and go back.
 //!
 //! `xtask/src/fetch/last_release.rs` names that release. Both programs may report the same version, so only
 //! `/proc/PID/exe` tells them apart.
@@ -44,8 +44,8 @@ fn is_refused(bed: &Bed, n: usize, command: &str, wanted: &str) {
     assert!(!is_ok && said.contains(wanted), "{command} on kafkanode{n}: {said}");
 }
 
-/// The safety check, the lock and the watchdog's switch work from both sides, and need no key.
-fn share_what_is_no_order(bed: &Bed, one: usize, other: usize) {
+/// The safety check, the lock and the watchdog's switch work from both sides.
+fn share_documents(bed: &Bed, one: usize, other: usize) {
     for (writer, reader) in [(one, other), (other, one)] {
         bed.until(writer, "safe to stop", START, |_| say(bed, writer, &["can-reboot"]).0);
         succeeds(bed, writer, "watchdog off --cluster --because test", "");
@@ -89,11 +89,10 @@ fn is_same(one: &Path, other: &Path) -> bool {
     compared.status.success()
 }
 
-fn update_and_go_back(bed: &mut Bed, net: &str) {
+fn update_and_go_back(bed: &mut Bed) {
     let old = &PathBuf::from(provided("KAFKA_NODE_TEST_LAST_RELEASE"));
     let new = &program();
     assert!(!is_same(old, new), "{} is this build, not an earlier release", old.display());
-    bed.remove_key();
     NODES.into_iter().for_each(|n| bed.install(n, old));
     bed.start_all();
     assert_supervisors(bed, [old, old, old]);
@@ -104,23 +103,17 @@ fn update_and_go_back(bed: &mut Bed, net: &str) {
 
     replace_package(bed, 1, new);
     assert_supervisors(bed, [new, old, old]);
-    share_what_is_no_order(bed, 1, 2);
-    is_refused(bed, 1, "apply --yes", "run kafka-node key create on one node");
+    share_documents(bed, 1, 2);
     succeeds(bed, 1, "roll status", "1 of 3 nodes done");
 
     replace_package(bed, 2, new);
     replace_package(bed, 3, new);
-    bed.until_printed(3, "why", "kafka-node key adopt");
-    succeeds(bed, 1, "key create", &format!("ssh root@{net}.3"));
-    succeeds(bed, 3, "key", "each node that runs has");
-    succeeds(bed, 1, "key adopt --yes", "rolling reload of 3 nodes");
     succeeds(bed, 2, "roll resume", "");
     succeeds(bed, 2, "roll status --watch", "the rolling restart is done");
 
     let before = jvms(bed);
-    succeeds(bed, 1, "plan --diff", "these new defaults count from the next restart");
-    succeeds(bed, 1, "apply --yes", "");
-    assert_eq!(jvms(bed), before, "apply has restarted a JVM for a new default");
+    succeeds(bed, 1, "apply --yes", "nothing to do");
+    assert_eq!(jvms(bed), before, "apply has restarted a JVM");
     succeeds(bed, 3, "roll restart", "the rolling restart is done");
     assert!(jvms(bed).iter().zip(before).all(|(now, before)| *now != before), "a node has not restarted");
     assert_supervisors(bed, [new, new, new]);
@@ -128,8 +121,8 @@ fn update_and_go_back(bed: &mut Bed, net: &str) {
     replace_package(bed, 2, old);
     assert_supervisors(bed, [new, old, new]);
     succeeds(bed, 2, "roll status", "3 of 3 nodes done");
-    is_refused(bed, 1, "roll restart", "kafkanode2: node-too-old");
-    share_what_is_no_order(bed, 1, 2);
+    succeeds(bed, 1, "apply --yes", "nothing to do");
+    share_documents(bed, 1, 2);
     succeeds(bed, 2, "verify", "checks passed");
 
     replace_package(bed, 1, old);
@@ -148,17 +141,12 @@ mod variants {
     #[test]
     fn combined_nodes_change_from_the_last_release_to_this_build_and_back() {
         budget::take(4, 200);
-        let net = "127.0.221";
-        let mut bed = combined::bed(net, "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true");
-        update_and_go_back(&mut bed, net);
-        let expires = |n| bed.log_text(n).contains("__kafka_node_presence now has cleanup.policy=compact,delete");
-        assert!(NODES.into_iter().any(expires), "{}", bed.story(1));
+        update_and_go_back(&mut combined::bed("127.0.221", "KAFKA_NODE_TEST_KAFKA_4_HOME", "combined = true"));
     }
 
     #[test]
     fn nodes_with_zookeeper_change_from_the_last_release_to_this_build_and_back() {
         budget::take(6, 200);
-        let net = "127.0.222";
-        update_and_go_back(&mut Bed::new(net, 3, JAVA_11, "[reboot]\nsettle = '1s'\n"), net);
+        update_and_go_back(&mut Bed::new("127.0.222", 3, JAVA_11, "[reboot]\nsettle = '1s'\n"));
     }
 }
