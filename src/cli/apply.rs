@@ -598,6 +598,12 @@ async fn follow(config: &Config, store: &Store, id: Option<&str>, until_pause: b
         {
             return Some(at_planned_pause(awaited));
         }
+        if change.flow.state == RollState::Done
+            && let Some(rollback) = change.rollback(&self::online(store).await.unwrap_or_default())
+        {
+            let help = "correct the configuration, and run kafka-node apply";
+            return Some((Exit::No, format!("the change has failed on {rollback}\n  help: {help}")));
+        }
         conclude(&change, change.flow.current_state(roll), until_pause)
     };
     let end = screen.watch(config, look).await;

@@ -357,6 +357,12 @@ impl Change {
         }
     }
 
+    /// Why the change is not done although all its stages are: a node that stays has gone back to its former settings.
+    pub fn rollback(&self, online: &[OnlineNode]) -> Option<String> {
+        let staying = online.iter().filter(|it| self.job().is_none() && self.workers.contains(&it.node.to_string()));
+        staying.flat_map(|it| it.facts.gone_back().map(|text| format!("{}: {text}", it.node))).next()
+    }
+
     pub fn is_way_back(&self) -> bool {
         self.flow.id.ends_with(BACK)
     }

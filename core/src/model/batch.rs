@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeName, Role, StepNote};
+use super::{NodeName, Role, RollVerb, StepNote};
 
 /// Nodes that may be down together in a rolling restart (`--together`), as one of them sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,9 +28,12 @@ pub struct RollSeen {
     pub down_together: Vec<NodeName>,
     /// This node is done, but its failure would still make the later steps more cautious.
     pub wants_trouble_reported: bool,
-    /// The roles that this node's restart has changed, and no finished step before it.
+    /// The roles that this node's restart has changed.
     #[serde(default)]
-    pub untried: Vec<Role>,
+    pub changed: Vec<Role>,
+    /// The verb and the services of this node's step, if that is done and a failure can still stop the others.
+    #[serde(default)]
+    pub done_step: Option<(RollVerb, Vec<Role>)>,
 }
 
 /// What the safety check is asked for.

@@ -132,7 +132,7 @@ fn blame(cause: &ExitCause) -> Blame {
 
 /// Whether settings can have caused this exit. A signal from outside, for example, says nothing about them.
 pub(super) fn is_own_failure(cause: &ExitCause) -> bool {
-    blame(cause) == Blame::Settings
+    blame(cause) == Blame::Settings || lacks_memory(cause)
 }
 
 fn lacks_memory(cause: &ExitCause) -> bool {

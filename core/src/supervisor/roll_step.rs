@@ -14,6 +14,8 @@
 //!   permission is outdated.
 //! - A step is recorded as begun before the node goes down, and as done only after the node has been healthy under
 //!   load afterwards (`settling`).
+//! - Until the rolling restart is over, a step that is done still fails if a JVM crashes with its change, or goes back to
+//!   its former settings.
 //! - If a step was begun but the node did not go down, whatever crashed in between, the node repeats it once, and only
 //!   once.
 //! - A step that has happened is not repeated, however often the supervisor is replaced afterwards.
@@ -132,7 +134,13 @@ impl Supervisor {
         let had_trouble =
             matches!(shared.roll, RollTask::Finish { verb, this_boot: false, .. } if verb != RollVerb::Reboot);
         let (id, verb, services, result) = match shared.roll.clone() {
-            RollTask::Rest => return self.report_trouble(now),
+            RollTask::Rest => {
+                let Some((verb, services)) = shared.roll_seen.done_step.clone() else { return };
+                // The node need not be healthy again: the sooner the others know, the fewer get the change.
+                let failure = self.failed_settings(verb, &services).or_else(|| self.crash_with_change(verb));
+                let Some(failure) = failure else { return self.report_trouble(now) };
+                (shared.roll_seen.id.clone(), verb, services, Some(StepResult::Failed(failure)))
+            }
             RollTask::Begin { id, verb, services } => (id, verb, services, None),
             // This supervisor began the step but is not about to exit: a stop was cancelled, or the record is old.
             RollTask::Finish { id, verb, services, this_life: true, .. } => {
@@ -166,7 +174,7 @@ impl Supervisor {
                 } else if let Some(failure) = self.failed_settings(verb, &services) {
                     Some(StepResult::Failed(failure))
                 } else if self.has_passed_watch(now, caution) {
-                    Some(self.crash_with_untried_change().map_or(StepResult::Done, StepResult::Failed))
+                    Some(self.crash_with_change(verb).map_or(StepResult::Done, StepResult::Failed))
                 } else if now.since(self.comeback.progressed) >= RETURN_LIMIT && !self.reaches(ReadinessLevel::InSync) {
                     let minutes = RETURN_LIMIT.as_secs() / 60;
                     Some(StepResult::Failed(format!(
@@ -339,6 +347,7 @@ impl Supervisor {
         if let Some(shared) = &mut self.cluster.shared {
             shared.roll = RollTask::Rest;
             shared.roll_seen.wants_trouble_reported = false;
+            shared.roll_seen.done_step = None;
         }
         self.cluster.exchange.bring_forward(now);
     }

@@ -9,10 +9,10 @@
 
 use std::time::Duration;
 
-use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, Role, RunFact, WaitReason};
+use crate::model::{Automatic, Caution, Moment, Notice, ReadinessLevel, Role, RollVerb, RunFact, WaitReason};
 
 use super::event::{Action, FoundRun, FoundRuns, Liveness, Probe};
-use super::fallback::is_own_failure;
+use super::fallback::{Fallback, is_own_failure};
 use super::node::Supervisor;
 use super::poll_timer::{PollTimer, earliest};
 use super::running::LiveRun;
@@ -192,13 +192,18 @@ impl Supervisor {
         }
     }
 
-    /// Why the step fails although the node is healthy again: a JVM has crashed with a change that no other node has.
-    pub(super) fn crash_with_untried_change(&self) -> Option<String> {
-        let untried = &self.cluster.shared.as_ref()?.roll_seen.untried;
-        let is_changed = |role: Role| untried.iter().any(|changed| self.jvms[role].roles.has(*changed));
+    /// Why the step fails even if the node is healthy again: a JVM has crashed with the change that the step has brought.
+    pub(super) fn crash_with_change(&self, verb: RollVerb) -> Option<String> {
+        let changed = &self.cluster.shared.as_ref()?.roll_seen.changed;
+        let is_changed = |role: Role| match verb {
+            RollVerb::Restart => changed.iter().any(|changed| self.jvms[role].roles.has(*changed)),
+            // The document does not say whether a reboot has loaded other settings.
+            RollVerb::Reboot => matches!(self.jvms[role].fallback, Fallback::Probation { .. }),
+            RollVerb::Reload => false,
+        };
         let (role, cause) = self.settling.crashes.iter().find(|(role, _)| is_changed(*role))?;
         Some(format!(
-            "{role} has crashed soon after its restart with the change: {cause}; correct the change, or resume to try it again"
+            "{role} has crashed after its restart with the change: {cause}; correct the change, or resume to try it again"
         ))
     }
 

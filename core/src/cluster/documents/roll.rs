@@ -3,7 +3,8 @@
 //!
 //! Every supervisor reads the document, performs its own step when its turn comes, and records only its own result. The
 //! turn of a node comes when all nodes before its batch are done. So a node that fails, or never reports that it is
-//! done, stops the roll for all nodes after it. `supervisor` performs the step; `store` writes the document safely.
+//! done, stops the roll for all nodes after it. A node that is done can still fail until the roll is over. `supervisor`
+//! performs the step; `store` writes the document safely.
 
 mod batches;
 
@@ -156,7 +157,7 @@ pub enum StepState {
         #[serde(default)]
         began: String,
     },
-    /// The node could not perform its step; `reason` is its error message.
+    /// The node could not perform its step, or has failed with its change afterwards; `reason` is its error message.
     Failed {
         #[serde(rename = "words")]
         reason: String,
@@ -377,6 +378,9 @@ impl RollDoc {
             }
             (StepResult::Done, StepState::Began { at: began, .. }) => StepState::Done { at, began: began.clone() },
             (StepResult::Failed(reason) | StepResult::Outdated(reason), StepState::Began { .. }) => {
+                StepState::Failed { reason: reason.clone(), at }
+            }
+            (StepResult::Failed(reason), StepState::Done { .. }) if !self.is_over() => {
                 StepState::Failed { reason: reason.clone(), at }
             }
             (StepResult::Failed(reason) | StepResult::Outdated(reason), StepState::Waiting) => {
@@ -722,7 +726,20 @@ mod tests {
             refused(&done, 1, StepResult::Began),
             "kafkanode1 has already completed its step of the rolling restart"
         );
-        assert_eq!(refused(&done, 1, failed()), "kafkanode1 has already completed its step of the rolling restart");
+        let over = step(&step(&done, 2), 3);
+        assert_eq!(refused(&over, 1, failed()), "kafkanode1 has already completed its step of the rolling restart");
+    }
+
+    #[test]
+    fn a_node_that_fails_after_its_step_stops_the_roll_and_repeats_the_step() {
+        let stopped = record(&record(&step(&plan(3), 1), 2, StepResult::Began), 1, failed());
+        assert_eq!(stopped.state, RollState::stopped(&node(1), ObjectionCode::StepFailed, "no quorum"));
+        assert_eq!(tasks(&stopped), ["rest", "finish", "rest"]);
+        let resumed = stopped.resume().expect("resumed");
+        assert_eq!(tasks(&resumed), ["rest", "finish", "rest"]);
+        let resumed = record(&resumed, 2, StepResult::Done);
+        assert_eq!(tasks(&resumed), ["begin", "rest", "rest"]);
+        assert_eq!(tasks(&step(&resumed, 1)), ["rest", "rest", "begin"]);
     }
 
     #[test]

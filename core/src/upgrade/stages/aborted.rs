@@ -1,7 +1,7 @@
 //! What an aborted upgrade leaves to do. A node whose turn it was may have chosen the new release, although a JVM has
 //! gone back to the former one. Its next restart would then try the new release again.
 
-use crate::cluster::documents::roll::{RollDoc, RollState, StepState};
+use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
 use crate::model::Release;
 
 use super::document::{NodeProgress, Upgrade};
@@ -13,7 +13,9 @@ impl Upgrade {
     pub(super) fn interrupted_nodes(&self, roll: Option<&RollDoc>) -> Vec<&NodeProgress> {
         let aborted = self.own_roll(roll).filter(|roll| matches!(roll.state, RollState::Aborted { .. }));
         let (Some(roll), Some(Stage::Release(_))) = (aborted, self.stage()) else { return Vec::new() };
-        let with_turn = roll.steps.iter().enumerate().filter(|(index, _)| roll.has_turn(*index)).map(|(_, step)| step);
+        // A node that has begun its step loses its turn if an earlier node fails afterwards.
+        let has_had_turn = |(index, step): &(usize, &Step)| roll.has_turn(*index) || step.changes.is_some();
+        let with_turn = roll.steps.iter().enumerate().filter(has_had_turn).map(|(_, step)| step);
         let open = with_turn.filter(|step| matches!(step.state, StepState::Failed { .. } | StepState::Waiting));
         open.filter_map(|step| self.nodes.iter().find(|progress| progress.node == step.node)).collect()
     }

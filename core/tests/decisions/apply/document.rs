@@ -1,8 +1,11 @@
 //! The shared document: which node does what, the takeover of the work, the orders of an operator, and its JSON.
 
+use std::time::Duration;
+
 use kafka_node_core::apply::document::{ApplyDoc, Change, Duty, Parts, Survey};
 use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::cluster::documents::presence;
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::documents::workflow::{Order, Workflow};
@@ -225,4 +228,19 @@ fn only_a_change_that_has_done_all_its_stages_is_complete() {
     aborted.flow.state = Order::Abort.state("root");
     last.flow.advance("2026-12-01T10:05:00Z");
     assert!(doc(last).is_complete() && !doc(aborted).is_complete());
+}
+
+#[test]
+fn a_change_is_not_done_while_a_node_that_stays_has_its_former_settings() {
+    let online = |node: &str, facts: &str| {
+        let line = format!(
+            r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.8.0","config":"","facts":{facts}}}"#
+        );
+        presence::parse(NodeName::new(node), line.as_bytes(), Duration::ZERO).expect("a presence")
+    };
+    let gone_back = r#"{"former_settings":["kafka"]}"#;
+    let done = change(&[]);
+    assert_eq!(done.rollback(&[online("n1", "{}"), online("n4", gone_back)]), None);
+    let rollback = done.rollback(&[online("n1", "{}"), online("n2", gone_back)]);
+    assert!(rollback.is_some_and(|it| it.starts_with("n2: kafka uses its former settings")));
 }

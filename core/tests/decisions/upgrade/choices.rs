@@ -9,8 +9,8 @@ use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
 use kafka_node_core::cluster::safety::verdict::{BrokerSeen, ClusterSnapshot};
 use kafka_node_core::model::{
-    ActionMode, Awaited, BrokerId, Migration, MigrationPhase, NodeFacts, NodeName, Release, StepResult, WorkCommand,
-    WorkKind,
+    ActionMode, Awaited, BrokerId, Migration, MigrationPhase, NodeFacts, NodeName, Release, StepNote, StepResult,
+    WorkCommand, WorkKind,
 };
 use kafka_node_core::upgrade::settings::stored::{Broker, Stored};
 use kafka_node_core::upgrade::stages::aborted::former_choice;
@@ -245,6 +245,19 @@ fn after_an_abort_each_failed_member_of_a_batch_keeps_its_former_release() {
             assert_eq!(doc(&aborted).seen_by(&work.node, Some(&roll)).is_some(), keeping.contains(&node), "{node}");
         }
     }
+}
+
+#[test]
+fn after_an_abort_a_node_keeps_its_former_release_although_an_earlier_one_has_failed_too() {
+    let upgrade = started(&usual(), &cluster(ACTS)).expect("a plan");
+    let failed = StepResult::Failed("it has crashed".to_owned());
+    let mut roll = after_step(&first_roll(&upgrade), "n1", &StepResult::Done);
+    for (node, result) in [("n2", &StepResult::Began), ("n1", &failed), ("n2", &failed)] {
+        let node = NodeName::new(node);
+        let recorded = roll.record(&node, &roll.id, result, "", "", "").expect("recorded");
+        roll = recorded.with_note(&node, &StepNote::default());
+    }
+    assert_eq!(upgrade.abort("ada").unsettled_nodes(roll.abort("ada").ok().as_ref()).len(), 2);
 }
 
 /// The nodes run Kafka 4.4.0 already, so only the features are left.

@@ -1,7 +1,8 @@
 //! How long a rolling restart watches each node under load.
 
 use kafka_node_core::cluster::documents::roll::{RollState, StepState};
-use kafka_node_core::model::{ExitStatus, RollVerb};
+use kafka_node_core::model::{ExitStatus, Role, RollVerb};
+use kafka_node_core::supervisor::Event;
 
 use crate::clock::{MIN, SEC, Time};
 use crate::nodes::schedule::Halt;
@@ -106,6 +107,85 @@ fn one_crash_of_the_first_changed_broker_stops_the_roll_until_it_is_resumed() {
         assert_eq!(steps(&world)[1..], [StepState::Waiting, StepState::Waiting], "{world}");
         world.documents.roll = world.documents.roll.as_ref().map(|roll| roll.resume().expect("resumed"));
         time_until_done(&mut world, 2);
+    }
+}
+
+/// Waits until the node is in its step.
+fn begins(world: &mut World, node: usize) {
+    time_until(world, |world| matches!(steps(world)[node], StepState::Began { .. }));
+}
+
+/// The node at which the roll has stopped by the time at which it would otherwise be over.
+fn stopped_at(world: &mut World) -> Option<usize> {
+    world.go(&[Pass(6 * MIN)]);
+    let RollState::Stopped { node, .. } = &world.documents.roll.as_ref()?.state else { return None };
+    world.documents.roll.iter().flat_map(|roll| &roll.steps).position(|step| step.node == *node)
+}
+
+#[test]
+fn a_crash_of_a_changed_broker_after_its_step_stops_the_roll_until_it_is_resumed() {
+    for (crashing, restarting) in [(0, 1), (0, 2), (1, 2)] {
+        for mut world in rolling("", RollVerb::Restart) {
+            world.changes_settings = true;
+            begins(&mut world, restarting);
+            world.end_broker(crashing, ExitStatus::Code(1));
+            assert_eq!(stopped_at(&mut world), Some(crashing), "{world}");
+            assert!(steps(&world)[restarting + 1..].iter().all(|step| *step == StepState::Waiting), "{world}");
+            assert!(world.documents.lock.holders.is_empty() && world.all().all(|node| world.serves(node)), "{world}");
+            world.documents.roll = world.documents.roll.as_ref().map(|roll| roll.resume().expect("resumed"));
+            time_until(&mut world, |world| steps(world).iter().all(|it| matches!(it, StepState::Done { .. })));
+        }
+    }
+}
+
+#[test]
+fn a_crash_of_a_changed_controller_or_zookeeper_server_after_its_step_stops_the_roll() {
+    for mut world in rolling("", RollVerb::Restart) {
+        world.changes_settings = true;
+        begins(&mut world, 1);
+        let run = world.hosts[0].member.as_ref().expect("a quorum member").run;
+        world.end_run(0, run, ExitStatus::Code(1));
+        assert_eq!(stopped_at(&mut world), Some(0), "{world}");
+        assert_eq!(steps(&world)[2], StepState::Waiting, "{world}");
+    }
+}
+
+#[test]
+fn a_crash_of_the_second_changed_broker_in_its_step_stops_the_roll() {
+    for mut world in rolling("reboot.settle = '60s'", RollVerb::Restart) {
+        world.changes_settings = true;
+        begins(&mut world, 1);
+        world.go(&[Pass(55 * SEC)]);
+        world.end_broker(1, ExitStatus::Code(1));
+        assert_eq!(stopped_at(&mut world), Some(1), "{world}");
+    }
+}
+
+#[test]
+fn a_node_that_goes_back_to_its_former_settings_after_its_step_is_not_done() {
+    for mut world in rolling("", RollVerb::Restart) {
+        world.changes_settings = true;
+        begins(&mut world, 1);
+        let failure = Some("the agent has failed".to_owned());
+        world.send(SEC, 0, Event::Former { role: Role::Kafka, failure, is_on_trial: false, lasts: true });
+        world.go(&[Pass(20 * SEC)]);
+        assert!(matches!(steps(&world)[0], StepState::Failed { .. }), "{world}");
+    }
+}
+
+#[test]
+fn a_crash_without_a_change_and_a_kill_after_a_step_do_not_stop_the_roll() {
+    for (verb, changes_settings) in [(RollVerb::Restart, false), (RollVerb::Reboot, false), (RollVerb::Restart, true)] {
+        for mut world in rolling("", verb) {
+            world.changes_settings = changes_settings;
+            begins(&mut world, 1);
+            if changes_settings {
+                world.go(&[KillBroker(0)]);
+            } else {
+                world.end_broker(0, ExitStatus::Code(1));
+            }
+            time_until(&mut world, |world| steps(world).iter().all(|it| matches!(it, StepState::Done { .. })));
+        }
     }
 }
 

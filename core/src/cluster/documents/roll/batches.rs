@@ -24,9 +24,12 @@ impl RollDoc {
         self.steps.iter().any(|step| step.is_with_previous)
     }
 
-    /// Whether all steps before the batch of the step `index` are done.
+    /// Whether all steps before the batch of the step `index` are done, and none after it is in progress. A later one can
+    /// be if this step has failed after it was done.
     pub fn has_turn(&self, index: usize) -> bool {
-        self.all_done(self.batch_around(index).start)
+        let batch = self.batch_around(index);
+        let mut later = self.steps.iter().skip(batch.end);
+        self.all_done(batch.start) && !later.any(|step| matches!(step.state, StepState::Began { .. }))
     }
 
     /// Whether `node`, which begins its step with this `note`, changes a role that no finished step has changed.
@@ -58,15 +61,15 @@ impl RollDoc {
             matches!(step.state, StepState::Began { .. }) && self.batch_around(*index).len() > 1
         };
         let down_together = self.steps.iter().enumerate().filter(is_down_together);
-        let is_done = own.is_some_and(|(_, step)| matches!(step.state, StepState::Done { .. }));
+        let done = own.filter(|(_, step)| matches!(step.state, StepState::Done { .. }) && !self.is_over());
         let restart = if self.verb == RollVerb::Restart { own } else { None };
-        let changes = restart.and_then(|(_, step)| step.changes.clone()).unwrap_or_default();
         RollSeen {
-            untried: changes.into_iter().filter(|role| !self.has_tried(*role)).collect(),
+            changed: restart.and_then(|(_, step)| step.changes.clone()).unwrap_or_default(),
+            done_step: done.map(|(_, step)| (self.verb, step.services.clone())),
             id: self.id.clone(),
             batch: own.and_then(|(index, _)| self.batch_of(index)),
             down_together: down_together.map(|(_, step)| NodeName::new(&step.node)).collect(),
-            wants_trouble_reported: is_done && !self.is_over() && !self.has_had_trouble,
+            wants_trouble_reported: done.is_some() && !self.has_had_trouble,
         }
     }
 
