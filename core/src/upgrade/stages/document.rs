@@ -757,6 +757,9 @@ impl Upgrade {
                 self.from,
                 self.outgrown.join(", ")
             ),
+            (false, _) if self.from.kafka == self.to.kafka => {
+                format!("kafka-node upgrade abort ends the upgrade, and all nodes keep Kafka {}", self.to.kafka)
+            }
             (false, _) => format!("kafka-node upgrade --back restarts each node with {}", self.from),
             (true, true) if self.keeps_metadata_version() => {
                 "kafka-features.sh downgrade lowers these features again, because metadata.version stays as it is"

@@ -96,10 +96,10 @@ impl Upgrade {
         self.finish.is_timer() && (0..self.stages.len()).any(|stage| self.is_finish(stage))
     }
 
-    /// How long the new release must run before this stage, in seconds. Without a new release there is nothing to wait
-    /// for, and an operator who agrees to a stage has waited.
+    /// How long the new release must run before this stage, in seconds. That holds for a first stage too: the nodes
+    /// may have got the release a minute ago. An operator who agrees to a stage has waited.
     pub(super) fn soak_before(&self, stage: usize) -> u64 {
-        if stage > 0 && self.finish.is_timer() && self.is_finish(stage) { self.soak_seconds } else { 0 }
+        if self.finish.is_timer() && self.is_finish(stage) { self.soak_seconds } else { 0 }
     }
 
     /// Whether nothing waits between the new release and its protocol, so that one restart can bring both.

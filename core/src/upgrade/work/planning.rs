@@ -211,6 +211,9 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
     if let (None, Some(last)) = (&request.to, &known.last) {
         planned.upgrade.undoes = Some(last.undoes.as_ref().unwrap_or(&last.to.kafka).clone());
     }
+    if let Some(aborted) = aborted {
+        keep_way_back(&mut planned.upgrade, aborted, known);
+    }
     let left_out = |name| format!("{name} stays as it is, because the aborted upgrade had --skip-feature {name}");
     planned.notes.extend(aborted.iter().flat_map(|it| &it.skipped_features).map(left_out));
     if planned.upgrade.stages.is_empty() {
@@ -235,6 +238,17 @@ pub fn plan(request: &Request, known: &Known) -> Result<Planned, Unplanned> {
         return Err(Unplanned::Needs(Need::Presences(unknown)));
     }
     Ok(planned)
+}
+
+/// If the `aborted` upgrade has brought all nodes to the new release, the way back still leads to the release before it,
+/// unless the protocol, the features or the quorum have changed since.
+fn keep_way_back(upgrade: &mut Upgrade, aborted: &Upgrade, known: &Known) {
+    let former = Release { kafka: aborted.from.kafka.clone(), ..upgrade.from.clone() };
+    let is_earlier = Version::of(&former.kafka) < Version::of(&upgrade.from.kafka);
+    let has_outgrown_it = known.features.as_ref().is_some_and(|levels| !newer_than(levels, &former.kafka).is_empty());
+    if upgrade.from.kafka == upgrade.to.kafka && former == aborted.from && is_earlier && !has_outgrown_it {
+        upgrade.from = former;
+    }
 }
 
 /// Adds the points at which the upgrade waits for a person.
@@ -268,8 +282,8 @@ fn add_waits(request: &Request, known: &Known, Planned { upgrade, notes }: &mut 
         "finish-upgrade only reports on {}, so a step that cannot be undone waits for kafka-node upgrade resume",
         reporting.join(", ")
     ));
-    // Without a soak time, the last restart of a stage may already raise the protocol. The first stage never has one.
-    if upgrade.soak_seconds == 0 || upgrade.is_finish(0) {
+    // Without a soak time, the last restart of a stage may already raise the protocol.
+    if upgrade.soak_seconds == 0 {
         upgrade.finish = Finish::Withheld;
     } else {
         upgrade.reporting = reporting.into_iter().collect();

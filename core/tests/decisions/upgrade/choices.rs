@@ -269,10 +269,42 @@ fn restarted(facts: &str) -> Known {
 
 #[test]
 fn a_first_step_that_cannot_be_undone_waits_while_a_node_only_reports() {
-    let upgrade = started(&usual(), &restarted(REPORTS)).expect("a plan");
+    let at_once = Request { soak_seconds: 0, ..usual() };
+    let upgrade = started(&at_once, &restarted(REPORTS)).expect("a plan");
     assert_eq!(upgrade.awaited(None), Some(Awaited::FinishWithheld));
     assert!(tasks(&upgrade).is_empty() && raises(&upgrade.resume(true)));
-    assert!(raises(&started(&usual(), &restarted(ACTS)).expect("a plan")));
+    assert!(raises(&started(&at_once, &restarted(ACTS)).expect("a plan")));
+    assert_eq!(tasks(&started(&usual(), &restarted(REPORTS)).expect("a plan")), [Task::Record(Change::Withheld)]);
+}
+
+/// The same cluster, after an abort in the soak time.
+fn aborted_in_soak_time() -> Known {
+    let soaks = started(&usual(), &cluster(ACTS)).expect("a plan").complete(None, "");
+    Known { last: Some(soaks.abort("ada")), ..restarted(ACTS) }
+}
+
+#[test]
+fn the_soak_time_also_comes_before_a_first_step() {
+    for known in [aborted_in_soak_time(), restarted(ACTS)] {
+        let upgrade = started(&usual(), &known).expect("a plan");
+        let task = doc(&upgrade).seen_by(&NodeName::new("n1"), None).and_then(|seen| seen.task).expect("a task");
+        assert_eq!(task.after_seconds, 3600);
+        assert!(upgrade.soaks(None) && tasks(&upgrade).first() == Some(&Task::Prove(Proof::Healthy)));
+    }
+}
+
+#[test]
+fn an_upgrade_that_continues_an_aborted_one_has_its_way_back_or_names_none() {
+    let continued = started(&usual(), &aborted_in_soak_time()).expect("a plan");
+    assert_eq!(continued.way_back(None), "kafka-node upgrade --back restarts each node with Kafka 3.9.1");
+    let known = Known { last: Some(continued), ..restarted(ACTS) };
+    assert_eq!(Request::default().version(&known), Ok("3.9.1"));
+
+    let raised_by_hand = Known { features: Some(levels(&[("metadata.version", 25)])), ..aborted_in_soak_time() };
+    for known in [raised_by_hand, restarted(ACTS)] {
+        let plan = started(&usual(), &known).expect("a plan").plan_text();
+        assert!(!plan.contains("--back"), "{plan}");
+    }
 }
 
 #[test]
