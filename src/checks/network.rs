@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn the_probed_port_of_a_kraft_node_may_refuse_but_not_be_silent() {
-        let text = include_str!("../../config/three-nodes-kraft.toml");
+        let text = include_str!("../../tests/support/three-nodes-kraft.toml");
         let config = crate::config::read(&[("a".to_owned(), text)], Some("kafkanode1"), &[]).expect("a configuration");
         let codes = |states: [PortState; 2]| {
             let port = |(port, state)| PeerPort { node: "b".to_owned(), host: "b".to_owned(), port, state };

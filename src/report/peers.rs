@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn other_nodes_are_queried_only_where_they_can_be_reached() {
-        let text = include_str!("../../config/three-nodes.toml");
+        let text = include_str!("../../tests/support/three-nodes.toml");
         let address_of = |listen: &str, node: usize| {
             let text = format!("{text}\n[http]\nlisten = \"{listen}\"\nexpose = true\n");
             let config = crate::config::read(&[("a".to_owned(), &text)], Some("kafkanode1"), &[]).expect("valid");

@@ -215,8 +215,8 @@ mod tests {
             let machine = PeerMachine::new(&config, &config.nodes[1], Connector::plain());
             (machine.port, machine.second_port)
         };
-        let kraft = include_str!("../../../config/three-nodes-kraft.toml");
-        assert_eq!(ports(include_str!("../../../config/three-nodes.toml")), (Some(2181), Some(2888)));
+        let kraft = include_str!("../../../tests/support/three-nodes-kraft.toml");
+        assert_eq!(ports(include_str!("../../../tests/support/three-nodes.toml")), (Some(2181), Some(2888)));
         assert_eq!(ports(kraft), (Some(2181), None));
         assert_eq!(ports(&format!("kafka.port = 2181\n{kraft}")), (None, None));
     }

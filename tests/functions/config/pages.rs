@@ -22,7 +22,7 @@ fn uncommented() -> String {
 
 #[test]
 fn the_commented_defaults_are_the_defaults_of_the_code() {
-    let nodes = std::fs::read_to_string(in_repository("config/three-nodes.toml")).expect("the example exists");
+    let nodes = std::fs::read_to_string(in_repository("tests/support/three-nodes.toml")).expect("the example exists");
     let bare = read_text(&nodes).expect("the example is accepted");
     let default = uncommented();
     let mut full = read_text(&default).unwrap_or_else(|error| panic!("{error}"));
@@ -60,7 +60,7 @@ fn the_example_without_zookeeper_has_a_controller_beside_each_broker() {
     let expected =
         [1, 2, 3].map(|id| (["kafkanode1", "kafkanode2", "kafkanode3"][id - 1], roles, 1000 + id as i32, id as i32));
     assert_eq!(nodes, expected);
-    assert_eq!(config.voters(), "1001@kafkanode1:9093,1002@kafkanode2:9093,1003@kafkanode3:9093");
+    assert_eq!(config.voters(), "1001@kafkanode1:9095,1002@kafkanode2:9095,1003@kafkanode3:9095");
     assert_eq!(config.warnings, []);
 }
 

@@ -8,7 +8,7 @@ use kafka_node::plan::{HostFacts, make};
 
 use crate::builder::{GIB, THREE_NODES, facts, read};
 
-const KRAFT: &str = include_str!("../../../config/three-nodes-kraft.toml");
+const KRAFT: &str = include_str!("../../../tests/support/three-nodes-kraft.toml");
 const SESSION: &str = "broker.session.timeout.ms";
 
 /// The value of `key` in the files of `role` on kafkanode1.

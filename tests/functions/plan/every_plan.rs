@@ -25,9 +25,9 @@ fn by_name(this: usize) -> Config {
     config
 }
 
-/// `config/three-nodes.toml`, as a node that is identified by its host name sees it.
+/// `tests/support/three-nodes.toml`, as a node that is identified by its host name sees it.
 fn the_example(this: usize) -> Config {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("config/three-nodes.toml");
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/three-nodes.toml");
     let text = std::fs::read_to_string(&path).expect("the example is there");
     let host_names = [format!("kafkanode{}", this + 1)];
     config::read(&[("three-nodes.toml".into(), text)], None, &host_names).unwrap_or_else(|errors| panic!("{errors}"))

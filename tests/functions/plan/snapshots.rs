@@ -79,7 +79,7 @@ fn a_zookeeper_of_its_own_release() {
 
 #[test]
 fn a_controller_and_a_broker_of_kafka_4() {
-    let text = include_str!("../../../config/three-nodes-kraft.toml");
+    let text = include_str!("../../../tests/support/three-nodes-kraft.toml");
     let more = "[kafka.properties]\n\"num.partitions\" = 6\n[log]\nfiles = true\n";
     let mut facts = facts("17.0.15");
     facts.kafka = KafkaInstall { kafka: Some("4.4.0".into()), ..KafkaInstall::default() };

@@ -204,12 +204,9 @@ pub fn share_file(bed: &Bed<'_>, file: &Path) -> Result<String> {
     Ok(format!("/mnt/share/{}", name.display()))
 }
 
-/// The packaged example configuration for three nodes, or a similar one if the bed has another number of nodes.
+/// An open cluster with small heaps.
 fn configuration(bed: &Bed<'_>) -> Result<String> {
-    let (file, quorum) = match bed.settings.kafka {
-        Kafka::Two => ("three-nodes", "zookeeper"),
-        Kafka::Three | Kafka::Four => ("three-nodes-kraft", "controller"),
-    };
+    let quorum = if bed.settings.is_kraft() { "controller" } else { "zookeeper" };
     let member = if bed.settings.combined { "combined = true\n" } else { MEMBER };
     let dynamic = if bed.settings.dynamic { "quorum = \"dynamic\"\n" } else { "" };
     let is_that_of_init = bed.settings.kafka == Kafka::Four && bed.settings.combined && bed.settings.nodes >= NODES;
@@ -218,13 +215,11 @@ fn configuration(bed: &Bed<'_>) -> Result<String> {
         if bed.settings.vm { [vm::NODE_SETTINGS, vm::PROPERTIES, vm::LOG_LEVELS] } else { [""; 3] };
     let header = if is_that_of_init || bed.settings.vm { "\n[kafka.properties]\n" } else { "" };
     let heaps = format!("\n[{quorum}]\n{member}{dynamic}{header}{minimum}{timeouts}{levels}{HEAPS}");
-    if bed.settings.nodes == NODES {
-        // The file ends with the table of the third node.
-        return Ok(files::read(bed.task.root.join(format!("config/{file}.toml")))? + third_node + &heaps);
-    }
+    // It follows the table of the last node.
+    let third_node = if bed.settings.nodes == NODES { third_node } else { "" };
     let nodes = bed.nodes().map(|node| format!("\n[[node]]\nname = \"{node}\"\nid = {}\n", node.number));
     let id = if bed.settings.is_kraft() { format!("id = \"{CLUSTER_ID}\"\n") } else { String::new() };
-    Ok(format!("[cluster]\nname = \"kafka\"\n{id}{}{heaps}", nodes.collect::<String>()))
+    Ok(format!("[cluster]\nname = \"kafka\"\n{id}{}{third_node}{heaps}", nodes.collect::<String>()))
 }
 
 /// Installs and configures kafka-node in one node, but does not start it.

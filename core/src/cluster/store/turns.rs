@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn one_node_at_a_time_has_the_token_and_each_knows_when_its_turn_begins() {
-        let text = include_str!("../../../../config/three-nodes-kraft.toml");
+        let text = include_str!("../../../../tests/support/three-nodes-kraft.toml");
         let read = |node| crate::config::read(&[("a".to_owned(), text)], Some(node), &[]).expect("a configuration");
         let configs = ["kafkanode1", "kafkanode2", "kafkanode3"].map(read);
         for turns in [RESTARTS, FENCINGS] {

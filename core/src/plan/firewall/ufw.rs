@@ -178,7 +178,7 @@ mod tests {
     /// For the first of three nodes: the ports that `setup` opens, for all or to the node with IPv4 or IPv6; and the
     /// limits.
     fn judged(default: &str, rules: &str) -> (Vec<String>, String) {
-        let files = [("a".to_owned(), include_str!("../../../../config/three-nodes.toml"))];
+        let files = [("a".to_owned(), include_str!("../../../../tests/support/three-nodes.toml"))];
         let config = crate::config::read(&files, Some("kafkanode1"), &[]).expect("valid");
         let node = |name, address: &str| (NodeName::new(name), vec![address.parse().expect("an address")]);
         let nodes = || vec![node("kafkanode2", "192.0.2.2"), node("kafkanode3", "2001:db8::3")];
