@@ -171,7 +171,8 @@ impl Procedure for ApplyDoc {
         // The next change would continue these moves.
         if let Some(change) = &mut doc.change {
             change.throttle = DEFAULT_THROTTLE;
-            for stage in change.flow.stages.iter_mut().skip(change.flow.done) {
+            let has_moves_left = change.has_moves_left();
+            for stage in change.flow.stages.iter_mut().filter(|_| has_moves_left) {
                 if let Stage::Move { goal } = stage {
                     goal.fill.clear();
                 }
@@ -343,6 +344,10 @@ impl Change {
     /// The job, if an operator has requested this change. It then has no other stages.
     pub fn job(&self) -> Option<&Job> {
         if let Some(Stage::Move { goal }) = self.flow.stages.first() { goal.job.as_ref() } else { None }
+    }
+
+    pub(super) fn has_moves_left(&self) -> bool {
+        self.flow.stages.iter().skip(self.flow.done).any(|stage| matches!(stage, Stage::Move { .. }))
     }
 
     fn evens_out_disks(&self) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! This file has the order of the stages, and the reason for each place in it. What a single stage contains is decided
 //! below it: `nodes` and `entries` say whether anything can be planned, `quorum` which members change, `ensemble` how
-//! ZooKeeper's servers restart for that, `replicas` what moves, and `restarts` which JVMs restart.
+//! ZooKeeper's servers restart for that, `replicas` what moves, `growth` which topics get more replicas, and
+//! `restarts` which JVMs restart.
 //!
 //! # Invariants
 //! - The quorum changes by one member at a time.
@@ -11,6 +12,7 @@
 pub mod disks;
 mod ensemble;
 mod entries;
+mod growth;
 mod job;
 pub(super) mod nodes;
 mod quorum;
@@ -54,8 +56,7 @@ pub struct Request {
 impl Request {
     /// The throttle of a change that follows the one in `doc`. Unfinished moves keep what the operator gave them.
     pub fn throttle_after(&self, doc: &ApplyDoc) -> u64 {
-        let is_move = |stage: &Stage| matches!(stage, Stage::Move { .. });
-        let unfinished = doc.change.as_ref().filter(|last| last.flow.stages.iter().skip(last.flow.done).any(is_move));
+        let unfinished = doc.change.as_ref().filter(|last| last.has_moves_left());
         self.throttle.or(unfinished.map(|last| last.throttle)).unwrap_or(DEFAULT_THROTTLE)
     }
 }
@@ -139,10 +140,6 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
         planner.stages_with_controllers(request);
     } else {
         planner.stages_with_zookeeper(request);
-    }
-
-    if config.quorum() == Role::Controller && planner.objections.is_empty() {
-        planner.raise_shared_topics();
     }
 
     // Securing follows all other stages: its phases restart the nodes that stay, and every one of them must take part.

@@ -1,9 +1,9 @@
 //! Renders `server.properties`, each value with its reason. `make` calls it.
 //!
 //! Contains what follows from the configuration, and the few defaults that differ from Kafka's own. Absent on purpose:
-//! `min.insync.replicas`, because a value above 1 would block all acks=all writes to topics with one replica; and every
-//! value of Kafka's stock file that only repeats the default or, like `group.initial.rebalance.delay.ms=0`, is meant
-//! for development.
+//! `min.insync.replicas`, because it would change in a running cluster, and a value above 1 can block acks=all writes to
+//! topics with few replicas; and every value of Kafka's stock file that only repeats the default or, like
+//! `group.initial.rebalance.delay.ms=0`, is meant for development.
 
 use crate::config::{ClusterKind, Config, Endpoint, Listener, WriteBack, pairs};
 use crate::model::settings::Settings;

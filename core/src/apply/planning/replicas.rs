@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::apply::stage::Stage;
-use crate::cluster::store::topic_settings::{PRESENCE_TOPIC, REPLICAS, TOPIC};
 use crate::config::Node;
 use crate::membership::moves::Transfer;
-use crate::membership::placement::{self, Goal, Job, Layout, Move, Partition, Placement};
+use crate::membership::placement::{self, Goal, Job, Layout, Move, Placement};
 use crate::model::ObjectionCode::{
     FilesNotApplied, KafkaTooOld, LayoutUnreadable, MovesCancelling, MovesForeign, NodeSilent, ReplicasUnplaced,
 };
@@ -63,9 +62,19 @@ impl Planner<'_> {
 
         let placement = self.place(layout, &goal);
         self.planned.notes.extend(placement::skipped(layout, &goal));
-        if !placement.moves.is_empty() {
+        let raise = self.raise_for_growth(layout, &goal.fill);
+        // Also without a move: as the first stage, the raise would count as an operator's job.
+        if !placement.moves.is_empty() || raise.is_some() {
             let reason = self.reason_of_moves(&goal, &holders, &placement);
             self.add(Stage::Move { goal }, reason);
+        }
+        // It comes before the restarts. Each would take a single replica offline, and may bring a higher
+        // `min.insync.replicas`, with which Kafka cannot copy that replica.
+        if let Some(raise) = raise {
+            if placement.moves.is_empty() {
+                self.check_no_foreign_move(&Goal::default());
+            }
+            self.planned.stages.push(raise);
         }
     }
 
@@ -130,10 +139,11 @@ impl Planner<'_> {
         self.known.reports.iter().any(|it| it.new_nodes.contains(&node.name.to_string()))
     }
 
-    /// Whether the last change has not finished filling this broker.
+    /// Whether the last change has not finished filling this broker, or raising the topics after that.
     fn was_being_filled(&self, broker: BrokerId) -> bool {
-        let mut unfinished = self.known.doc.change.iter().flat_map(|last| last.flow.stages.iter().skip(last.flow.done));
-        unfinished.any(|stage| matches!(stage, Stage::Move { goal } if goal.fill.contains(&broker)))
+        let mut stages =
+            self.known.doc.change.iter().filter(|last| last.has_moves_left()).flat_map(|it| &it.flow.stages);
+        stages.any(|stage| matches!(stage, Stage::Move { goal } if goal.fill.contains(&broker)))
     }
 
     /// A broker with replicas but without an entry is a note. It is refused if it may be the broker of a leaving node
@@ -258,32 +268,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// A cluster that began with one or two brokers has too few replicas of kafka-node's own topics. With one dead machine
-    /// it would have no lock, and no `apply` that repairs it. The stage follows the one that fills a new broker, so the
-    /// change is no job. If no placement is found, the change continues without this stage.
-    pub(super) fn raise_shared_topics(&mut self) {
-        let known = self.known;
-        let fills = |(stage, _): &(Stage, String)| matches!(stage, Stage::Move { goal } if !goal.fill.is_empty());
-        let (Ok(layout), true) = (&known.layout, self.planned.stages.iter().any(fills)) else { return };
-        let staying = self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
-        let is_short =
-            |it: &&Partition| [TOPIC, PRESENCE_TOPIC].contains(&&it.topic[..]) && it.replicas.len() < REPLICAS;
-        let topics: BTreeSet<String> = layout.partitions.iter().filter(is_short).map(|it| it.topic.clone()).collect();
-        if topics.is_empty() || staying < REPLICAS {
-            return;
-        }
-        let job = Job::Raise { factor: REPLICAS, topics: topics.into_iter().collect() };
-        let spared = self.spared_by(&job, layout);
-        let Ok(Some(goal)) = job::goal(&job, self.config, layout, &spared, &mut Vec::new()) else { return };
-        let placement = placement::plan(layout, &goal);
-        if placement.unplaced.is_empty() && !placement.moves.is_empty() {
-            let reason = "kafka-node's own topics were created for fewer brokers, and must outlast a dead machine";
-            self.add(Stage::Move { goal }, reason.to_owned());
-        }
-    }
-
     /// The brokers to which `job` adds no replica.
-    fn spared_by(&self, job: &Job, layout: &Layout) -> Vec<BrokerId> {
+    pub(super) fn spared_by(&self, job: &Job, layout: &Layout) -> Vec<BrokerId> {
         // A broker that was left empty may have got replicas all the same, for example by hand.
         let is_empty = |broker: &BrokerId| layout.partitions.iter().all(|it| !it.replicas.contains(broker));
         let left_empty: Vec<BrokerId> = self.planned.left_empty.iter().copied().filter(is_empty).collect();

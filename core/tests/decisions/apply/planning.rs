@@ -20,6 +20,8 @@ use super::voters::{make_static, quorum};
 
 #[path = "planning/entries.rs"]
 mod entries;
+#[path = "planning/growth.rs"]
+mod growth;
 #[path = "planning/irreversible.rs"]
 mod irreversible;
 #[path = "planning/jobs.rs"]

@@ -35,7 +35,10 @@ mod variants {
         fs::write(bed.config(), three).expect("written");
         [2, 3].into_iter().for_each(|n| bed.start(n));
         let said = bed.until_printed(1, "apply --yes", "the change is done");
-        assert!(said.contains("own topics were created for fewer brokers"), "{said}");
+        assert!(
+            said.contains("topics were created for fewer brokers") && said.contains("replication factor to 3"),
+            "{said}"
+        );
         assert!(!say(&bed, 2, &["check"]).1.contains("shared-topic-few-replicas"));
         bed.until(2, "safe to stop", START, |_| say(&bed, 1, &["can-reboot"]).0);
 

@@ -130,20 +130,6 @@ fn a_change_without_moves_does_not_wait_for_the_batch_of_a_job() {
     assert_eq!(case().edited().stages(), ["reload n1 n2 n3"]);
 }
 
-#[test]
-fn the_shared_topic_gets_three_replicas_after_a_third_broker_is_filled() {
-    let jobs = |holders: &[i32], topic: &str| {
-        let case = Case::new(DYNAMIC, &[BOTH, BROKER, BROKER], 1).replicas_on(holders);
-        let case = case.with(|known| known.layout.as_mut().unwrap().partitions[0].topic = topic.to_owned());
-        let job = |(stage, _)| if let Stage::Move { goal } = stage { Some(goal.job) } else { None };
-        Vec::from_iter(case.planned().stages.into_iter().filter_map(job))
-    };
-    let raise = Job::Raise { factor: 3, topics: vec!["__kafka_node".to_owned()] };
-    assert_eq!(jobs(&[1, 2], "__kafka_node"), [None, Some(raise)]);
-    assert_eq!(jobs(&[1, 2], "another"), [None]);
-    assert_eq!(jobs(&[1, 2, 3], "__kafka_node"), [], "as the first stage it would be an operator's job");
-}
-
 impl Case {
     /// Each broker has its replicas in `/a`, and an empty `/b`. Both disks have room for 4000 MB.
     fn with_second_disks(self) -> Case {
