@@ -12,10 +12,16 @@ use super::document::Change;
 use super::stage::{Stage, named};
 
 impl Change {
-    /// The brokers that may have copied between their directories for this change, if it was aborted before their restart.
+    /// The brokers that may have copied between their directories for this change, if it was aborted before their
+    /// restart, or has stopped in its moves. A copy that no longer fits causes that, and is cancelled.
     pub fn interrupted_drains(&self, roll: Option<&RollDoc>) -> BTreeSet<BrokerId> {
         let mut brokers = BTreeSet::new();
-        if !matches!(self.flow.current_state(roll), RollState::Aborted { .. }) {
+        let is_interrupted = match self.flow.current_state(roll) {
+            RollState::Aborted { .. } => true,
+            RollState::Stopped { .. } => self.moving.progress.is_some(),
+            RollState::Running | RollState::Paused { .. } | RollState::Done => false,
+        };
+        if !is_interrupted {
             return brokers;
         }
         for (index, stage) in self.flow.stages.iter().enumerate().take(self.flow.done + 1) {

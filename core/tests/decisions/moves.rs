@@ -505,14 +505,14 @@ fn the_progress_of_a_copy_that_is_taken_up_includes_the_later_moves() {
     assert_eq!(world.moving.progress.map(|it| (it.partitions_left, it.bytes_left)), Some((3, 3 * MIB - 1000)));
 }
 
-/// An empty copy of `t-0` runs to `/b`, which is too full for it. `/c` has room.
+/// An empty copy of `t-0` runs to `/b`, which is too full for a plan, but not for its end. `/c` has room.
 fn copy_to_a_full_directory(partitions: &[usize]) -> World {
     let mut world = World::new(9, 400 * MIB).with_removed_directory();
     world.goal.drain.clear();
     let directories = &mut world.broker(1).directories;
     directories[0].partitions = partitions.to_vec();
     (directories[1].space, directories[1].arriving) =
-        (Some(Space { total: 1000 * MIB, free: 160 * MIB }), vec![(0, 0)]);
+        (Some(Space { total: 1000 * MIB, free: 500 * MIB }), vec![(0, 0)]);
     directories.push(Directory { path: "/c".to_owned(), ..Directory::default() });
     world.cluster.future_logs.insert((("t".to_owned(), 0), BrokerId(1)), ("/b".to_owned(), 0));
     world
@@ -539,7 +539,7 @@ fn a_stalled_copy_starts_again_in_a_directory_that_has_room() {
 #[test]
 fn stalled_copies_share_the_room_of_their_directory() {
     let mut world = copy_to_a_full_directory(&[0, 3]);
-    world.broker(1).directories[1].space = Some(Space { total: 1000 * MIB, free: 660 * MIB });
+    world.broker(1).directories[1].space = Some(Space { total: 1000 * MIB, free: 860 * MIB });
     world.cluster.future_logs.insert((("t".to_owned(), 3), BrokerId(1)), ("/b".to_owned(), 0));
     world.cluster.stalled.insert(BrokerId(1));
     assert_eq!([world.round(Mode::Run), world.round(Mode::Run)], [Round::Continues, Round::Continues]);

@@ -16,8 +16,8 @@ use kafka_node_core::cluster::safety::batches::{Batches, Together};
 use kafka_node_core::membership::moves::{Decision, Effect, Key, Mode, Moving, Observed, Scope};
 use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::membership::voters::step::Request;
-use kafka_node_core::model::NodeName;
 use kafka_node_core::model::settings::{Alteration, Resource};
+use kafka_node_core::model::{Moment, NodeName};
 use kafka_node_core::model::{Objection, ObjectionCode};
 use kafka_node_core::workflow::Round;
 use kafka_node_core::workflow::setup::{NodeSetup, SetupPlan};
@@ -54,8 +54,9 @@ impl Site for Link {
             let mut brokers = world.machines[self.node].loaded.brokers();
             let registered = (0..world.machines.len()).map(crate::broker_id).filter(|it| world.cluster.is_up(*it));
             brokers.extend(registered.filter(|_| scope != Scope::Whole));
+            let now = Moment::from_origin(Duration::from_secs(world.now));
             let (observed, values) =
-                (Observed { scope, ..world.cluster.observe(&brokers) }, world.cluster.values(&brokers));
+                (Observed { scope, now, ..world.cluster.observe(&brokers) }, world.cluster.values(&brokers));
             Ok((world.decisions.decide)(&observed, &values, goal, throttle, mode, moving))
         };
         let decision = self.request(look).await;

@@ -19,7 +19,7 @@ use crate::model::settings::Alteration;
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
-use super::evening::reason_to_stop;
+use super::evening::{overfilled_target, reason_to_stop};
 use super::hindrance::{Cause, Hindrance};
 use super::{Moving, Observed, PartitionId, Scope, Transfer, Values};
 
@@ -29,7 +29,7 @@ const MOST_ELECTIONS: usize = 52;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Run,
-    /// Lets the moves that have started end, and cancels those that are stuck or only even out disks.
+    /// Lets the moves that have started end, and cancels those that are stuck, would fill a disk, or only even out disks.
     Pause,
     /// Cancels the moves that have started.
     Abort,
@@ -61,7 +61,7 @@ pub struct Decision {
     pub moving: Moving,
     /// Done means that the throttles are restored, and no batch runs. With [`Mode::Run`] the goal is reached, and only
     /// the cordons of the brokers that leave remain. With [`Mode::Abort`] no setting remains. Outdated means that the
-    /// job has to stop.
+    /// work has to stop.
     pub round: Round,
     /// Moves are about to start or end, or elections are ready, so the next round should not wait long.
     pub hurries: bool,
@@ -82,6 +82,7 @@ pub fn decide(
         goal,
         throttle,
         mode,
+        overfills: overfilled_target(goal, &moving.batch, observed).is_some(),
         next: moving.clone(),
         actions: Vec::new(),
         reopened: BTreeSet::new(),
@@ -167,6 +168,8 @@ struct Decider<'a> {
     goal: &'a Goal,
     throttle: u64,
     mode: Mode,
+    /// A copy between disks no longer fits into its target.
+    overfills: bool,
     next: Moving,
     /// The effects on partitions. They follow those on settings.
     actions: Vec<Effect>,

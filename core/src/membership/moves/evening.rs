@@ -1,5 +1,5 @@
-//! What the moves add while they even out the disks of the brokers. That work is optional and has no natural end, so it
-//! has a limit, and gives way to any risk.
+//! The guards of copies between the disks of a broker. No such copy fills its target. Evening out the disks is optional
+//! and has no natural end, so it also has a limit, and gives way to any other risk. The removal of a disk has to end.
 //!
 //! Kafka replaces a replica by its copy without a sync (`LogManager.replaceCurrentWithFutureLog`), and deletes the source.
 //! If all replicas of a partition were that fresh, a power cut of all nodes would lose old records. So they take turns.
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::membership::placement::{Goal, Placement};
+use crate::membership::placement::{Goal, Placement, Space};
 use crate::model::{BrokerId, Moment};
 
 use super::batch::Phase;
@@ -57,11 +57,12 @@ impl Evening {
     }
 
     /// Takes note of a move that leaves the batch. One that looks pending may have been copied there and back.
-    pub(super) fn release(&mut self, transfer: &Transfer, phase: Phase, fresh: &mut FreshCopies, now: Moment) {
-        if let (Transfer::Directory { of, broker, .. }, Some(left)) = (transfer, self.copies_left) {
-            self.copies_left = Some(left.saturating_sub(usize::from(phase == Phase::Complete)));
+    pub(super) fn release(&mut self, transfer: &Transfer, phase: Phase, fresh: &mut FreshCopies, observed: &Observed) {
+        let Transfer::Directory { of, broker, .. } = transfer else { return };
+        self.copies_left = self.copies_left.map(|left| left.saturating_sub(usize::from(phase == Phase::Complete)));
+        if needs_turn(transfer, observed) {
             self.has_fresh_copies = true;
-            fresh.ended.insert(of.clone(), (*broker, now));
+            fresh.ended.insert(of.clone(), (*broker, observed.now));
         }
     }
 }
@@ -84,27 +85,34 @@ impl FreshCopies {
         self.inherited.is_some() || self.ended.get(transfer.id()).is_some_and(is_of_another)
     }
 
-    /// Keeps at most one copy of each partition, and none beside one of the `batch` or a fresh one. Partitions with
-    /// several copies come first, so that the others fill their waits.
-    pub(super) fn take_turns(&self, possible: &mut Vec<Transfer>, batch: &[Transfer]) {
+    /// Keeps at most one copy of each partition, and none beside one of the `batch` or a fresh one. The moves that need
+    /// no turn stay in front. Partitions with several copies follow, so that the others fill their waits.
+    pub(super) fn take_turns(&self, moves: &mut Vec<Transfer>, batch: &[Transfer], observed: &Observed) {
+        let mut possible = Vec::from_iter(moves.extract_if(.., |it| needs_turn(it, observed)));
         let mut copies = BTreeMap::<PartitionId, usize>::new();
-        for transfer in possible.iter() {
+        for transfer in &possible {
             *copies.entry(transfer.id().clone()).or_default() += 1;
         }
         possible.sort_by_cached_key(|it| Reverse(copies[it.id()]));
         let mut taken: BTreeSet<PartitionId> = batch.iter().map(|it| it.id().clone()).collect();
         possible.retain(|it| !self.holds_back(it) && taken.insert(it.id().clone()));
+        moves.append(&mut possible);
     }
 
     /// Why one of the `planned` copies does not begin yet.
-    pub(super) fn reason_to_wait(&self, planned: &[Transfer]) -> Option<String> {
-        let (topic, index) = planned.iter().find(|it| self.holds_back(it))?.id();
+    pub(super) fn reason_to_wait(&self, planned: &[Transfer], observed: &Observed) -> Option<String> {
+        let (topic, index) = planned.iter().find(|it| needs_turn(it, observed) && self.holds_back(it))?.id();
         Some(format!(
             "the copy of {topic}-{index} waits up to {} s, until Linux has written the last copies to disk, so that a \
              power cut cannot hit all replicas of a partition",
             UNTIL_WRITTEN.as_secs()
         ))
     }
+}
+
+/// Whether this move replaces a replica that has records to lose.
+fn needs_turn(transfer: &Transfer, observed: &Observed) -> bool {
+    matches!(transfer, Transfer::Directory { .. }) && transfer.partition(observed).is_some_and(|it| it.bytes > 0)
 }
 
 impl Moving {
@@ -120,44 +128,60 @@ impl Moving {
     }
 }
 
-/// Why the job has to stop. Like a pause, that cancels its copies.
+/// Why the work has to stop. The pause that follows cancels its copies.
 pub(super) fn reason_to_stop(goal: &Goal, batch: &[Transfer], observed: &Observed) -> Option<String> {
-    for of_broker in &goal.disks {
-        let id = of_broker.broker;
-        let Some(broker) = observed.layout.brokers.get(&id) else { continue };
-        if let Some(path) = broker.offline.first() {
+    risk_of_evening(goal, batch, observed).or_else(|| overfilled_target(goal, batch, observed))
+}
+
+/// A removal goes on in these cases: only its copies free the source, and they wait for a directory that is offline.
+fn risk_of_evening(goal: &Goal, batch: &[Transfer], observed: &Observed) -> Option<String> {
+    for id in goal.disks.iter().map(|it| it.broker) {
+        if let Some(path) = observed.layout.brokers.get(&id).and_then(|broker| broker.offline.first()) {
             return Some(format!(
                 "the log directory {path} of broker {id} is offline; restart that node, and replace the disk if that does \
                  not help"
             ));
         }
-        for disk in &of_broker.disks {
-            let mut own = broker.directories.iter().filter(|it| disk.paths.contains(&it.path));
-            let Some((path, space)) = own.find_map(|it| it.space.map(|space| (&it.path, space))) else { continue };
-            let mut awaited = 0;
-            for transfer in batch.iter().filter(|it| it.targets() == [id]) {
-                let Transfer::Directory { of: (topic, index), from, to, .. } = transfer else { continue };
-                let phase = transfer.phase(observed);
-                if matches!(phase, Phase::Pending | Phase::Running)
-                    && disk.paths.contains(from)
-                    && space.free < space.total / 100 * FREE_ON_SOURCE
-                {
-                    return Some(format!(
-                        "{path} of broker {id} is about to fill up, and Kafka deletes no old records of {topic}-{index} \
-                         while it is copied; free some space first"
-                    ));
-                }
-                if phase == Phase::Running && disk.paths.contains(to) {
-                    awaited += transfer.bytes_left(observed);
-                    if space.free < awaited + space.total / 100 * FREE_ON_TARGET {
-                        return Some(format!(
-                            "the copy of {topic}-{index} no longer fits into {to} of broker {id}; if the partition grows \
-                             faster than it is copied, raise the throttle"
-                        ));
-                    }
-                }
+        for transfer in batch.iter().filter(|it| it.targets() == [id]) {
+            let Transfer::Directory { of: (topic, index), from, .. } = transfer else { continue };
+            let is_full = space(observed, id, from).is_some_and(|it| it.free < it.total / 100 * FREE_ON_SOURCE);
+            if is_full && matches!(transfer.phase(observed), Phase::Pending | Phase::Running) {
+                return Some(format!(
+                    "{from} of broker {id} is about to fill up, and Kafka deletes no old records of {topic}-{index} \
+                     while it is copied; free some space first"
+                ));
             }
         }
     }
     None
+}
+
+/// The sentence about a running copy whose rest does not fit into its target, beside the copies before it.
+pub(super) fn overfilled_target(goal: &Goal, batch: &[Transfer], observed: &Observed) -> Option<String> {
+    let mut awaited = BTreeMap::<(BrokerId, &String), u64>::new();
+    for transfer in batch {
+        let Transfer::Directory { of: (topic, index), broker, to, .. } = transfer else { continue };
+        let (left, Some(space)) = (transfer.bytes_left(observed), space(observed, *broker, to)) else { continue };
+        if left == 0 || transfer.phase(observed) != Phase::Running {
+            continue;
+        }
+        // Only the goal of a balance knows which directories share a file system. Otherwise the free space shows what
+        // the other copies have written, and the margin stops them all.
+        let mut disks = goal.disks.iter().filter(|it| it.broker == *broker).flat_map(|it| &it.disks);
+        let disk = disks.find(|it| it.paths.contains(to)).and_then(|it| it.paths.first()).unwrap_or(to);
+        let awaited = awaited.entry((*broker, disk)).or_default();
+        *awaited += left;
+        if space.free < *awaited + space.total / 100 * FREE_ON_TARGET {
+            return Some(format!(
+                "the copy of {topic}-{index} no longer fits into {to} of broker {broker}, so the copies are cancelled; \
+                 free some space there, and run kafka-node apply resume, with a higher --throttle if the partition \
+                 grows faster than it is copied"
+            ));
+        }
+    }
+    None
+}
+
+fn space(observed: &Observed, broker: BrokerId, path: &str) -> Option<Space> {
+    observed.layout.brokers.get(&broker)?.directories.iter().find(|it| it.path == path)?.space
 }

@@ -1,4 +1,4 @@
-//! Copies that even out the disks of a broker: their end, their turns, a crash, and what stops them.
+//! Copies that even out the disks of a broker, or empty one: their end, their turns, a crash, and what stops them.
 
 use kafka_node_core::membership::placement::{BrokerDisks, Disk, Job};
 
@@ -14,6 +14,29 @@ impl World {
         let disks = ["/a", "/b"].map(|it| Disk { paths: vec![it.to_owned()], capacity: 9000 * MIB, is_tight: false });
         let disks = vec![BrokerDisks { broker: ONE, disks: disks.to_vec() }];
         world.goal = Goal { job: Some(Job::Balance), disks, ..Goal::default() };
+        world
+    }
+
+    /// The same broker loses `/a` instead.
+    fn with_removed_disk(self) -> World {
+        let directories = Vec::from_iter(self.goal.disks.iter().map(|it| (it.broker, "/a".to_owned())));
+        World { goal: Goal { directories, ..Goal::default() }, ..self }
+    }
+
+    /// Three brokers have the same eight partitions in `/a`, and a new `/b`.
+    fn with_three_new_disks() -> World {
+        let mut world = World::with_new_disk();
+        world.cluster.layout.partitions.truncate(8);
+        for it in &mut world.cluster.layout.partitions {
+            (it.replicas, it.in_sync, it.leader) = (ids(&[1, 2, 3]), ids(&[1, 2, 3]), Some(ONE));
+        }
+        world.broker(1).directories[0].partitions = (0..8).collect();
+        for id in [2, 3] {
+            let directories = world.broker(1).directories.clone();
+            world.broker(id).directories = directories;
+            let disks = world.goal.disks[0].disks.clone();
+            world.goal.disks.push(BrokerDisks { broker: BrokerId(id), disks });
+        }
         world
     }
 
@@ -73,21 +96,8 @@ fn the_copies_end_although_the_disk_never_becomes_even() {
 
 #[test]
 fn the_replicas_of_a_partition_take_turns_also_if_the_worker_changes() {
-    for takeover in 0..60 {
-        // Three brokers each copy four of the same eight partitions.
-        let mut world = World::with_new_disk();
-        world.cluster.layout.partitions.truncate(8);
-        for it in &mut world.cluster.layout.partitions {
-            (it.replicas, it.in_sync, it.leader) = (ids(&[1, 2, 3]), ids(&[1, 2, 3]), Some(ONE));
-        }
-        world.broker(1).directories[0].partitions = (0..8).collect();
-        for id in [2, 3] {
-            let directories = world.broker(1).directories.clone();
-            world.broker(id).directories = directories;
-            let disks = world.goal.disks[0].disks.clone();
-            world.goal.disks.push(BrokerDisks { broker: BrokerId(id), disks });
-        }
-
+    let jobs = [(World::with_three_new_disks(), 12), (World::with_three_new_disks().with_removed_disk(), 24)];
+    for ((mut world, expected), takeover) in jobs.iter().flat_map(|job| (0..60).map(|it| (job.clone(), it))) {
         let mut ended = BTreeMap::<PartitionId, Moment>::new();
         let mut copies = 0;
         let mut has_waited = false;
@@ -108,7 +118,7 @@ fn the_replicas_of_a_partition_take_turns_also_if_the_worker_changes() {
             }
             copies += world.complete_copies();
         }
-        assert_eq!((copies, has_waited), (12, true), "{takeover}");
+        assert_eq!((copies, has_waited), (expected, true), "{takeover}");
     }
 }
 
@@ -143,6 +153,48 @@ fn the_job_stops_before_a_copy_fills_a_disk() {
         // The duty of a job that has stopped.
         assert_eq!((world.settle(Mode::Pause), world.complete_copies()), (Round::Done, 0));
     }
+}
+
+#[test]
+fn a_removal_cancels_its_copies_before_they_fill_a_disk_and_continues_when_there_is_room() {
+    let space = |free| Some(Space { total: 10_000 * MIB, free: free * MIB });
+    for (can_cordon, is_paused) in [(false, false), (true, false), (true, true)] {
+        let mut world = World::with_new_disk().with_removed_disk();
+        world.cluster.can_cordon = can_cordon;
+        world.start();
+        // The two copies that run lack 400 MB.
+        world.broker(1).directories[1].space = space(900);
+        assert_eq!(world.round(Mode::Run), Round::Continues);
+        assert_waits(world.clone().stuck(Mode::Pause), "it is being copied");
+        world.broker(1).directories[1].space = space(899);
+        if !is_paused {
+            let round = world.round(Mode::Run);
+            assert!(matches!(&round, Round::Outdated(why) if why.contains("no longer fits into /b")), "{round:?}");
+        }
+        assert_eq!((world.stuck(Mode::Pause), world.complete_copies()), (Round::Done, 0));
+        assert_waits(world.stuck(Mode::Run), "no other log directory of broker 1 would keep 15% of its disk free");
+        world.broker(1).directories[1].space = space(9000);
+        assert_eq!(world.even_out(|_| {}), 8);
+    }
+}
+
+#[test]
+fn a_removal_ends_with_single_replicas_with_a_full_source_and_with_empty_replicas_on_a_full_target() {
+    const FULL: Option<Space> = Some(Space { total: 10_000 * MIB, free: MIB });
+    let mut world = World::with_new_disk().with_removed_disk();
+    for it in &mut world.cluster.layout.partitions {
+        (it.replicas, it.in_sync, it.leader) = (vec![ONE], vec![ONE], Some(ONE));
+    }
+    world.broker(1).directories[0].space = FULL;
+    assert_eq!(world.even_out(|_| {}), 8);
+
+    let mut world = World::with_three_new_disks().with_removed_disk();
+    world.cluster.layout.partitions.iter_mut().for_each(|it| it.bytes = 0);
+    world.broker(1).directories[1].space = FULL;
+    world.start();
+    assert_eq!(world.round(Mode::Run), Round::Continues);
+    assert_eq!(world.even_out(|_| {}), 24);
+    assert!(world.cluster.now.since_origin() < Duration::from_secs(35), "empty replicas need no turns");
 }
 
 #[test]

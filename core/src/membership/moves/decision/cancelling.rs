@@ -32,8 +32,8 @@ impl Decider<'_> {
             (Mode::Run, _) => false,
             // Such a copy may never catch up, and it pauses the retention of its partition.
             (Mode::Pause, Transfer::Directory { .. }) if !self.goal.disks.is_empty() => true,
-            // A pause lets any other move end, unless it is stuck.
-            (Mode::Pause, Transfer::Directory { broker, .. }) => observed.stalled.contains(broker),
+            // A pause lets any other move end, unless it is stuck, or a disk would fill up.
+            (Mode::Pause, Transfer::Directory { broker, .. }) => observed.stalled.contains(broker) || self.overfills,
             (Mode::Pause, Transfer::Replicas { .. }) => self.is_stuck(transfer) && !self.needs_new_replica(transfer),
             (Mode::Abort, Transfer::Directory { .. }) => true,
             // Only an operator's abort takes a replica away that the partition needs.

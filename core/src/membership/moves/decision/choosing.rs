@@ -50,7 +50,7 @@ impl Decider<'_> {
             self.waits = Some(match planned.iter().find_map(|it| it.cannot_start(observed, goal)) {
                 Some(hindrance) => Wait::Move(hindrance),
                 None => {
-                    let reason = self.next.memory.fresh.reason_to_wait(&planned);
+                    let reason = self.next.memory.fresh.reason_to_wait(&planned, observed);
                     Wait::Other(reason.unwrap_or_else(|| "no remaining move is valid".to_owned()))
                 }
             });
@@ -96,9 +96,7 @@ impl Decider<'_> {
     /// Returns whether any move was chosen.
     fn choose(&mut self, planned: &[Transfer]) -> bool {
         let mut possible = Vec::from_iter(planned.iter().filter(|it| self.is_possible(it)).cloned());
-        if !self.goal.disks.is_empty() {
-            self.next.memory.fresh.take_turns(&mut possible, &self.next.batch);
-        }
+        self.next.memory.fresh.take_turns(&mut possible, &self.next.batch, self.observed);
         let load = Load::of(&self.copying, self.observed);
         self.next.memory.chosen =
             choose(&possible, &self.next.batch, load, &self.next.memory.congestion, self.throttle);

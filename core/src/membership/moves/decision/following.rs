@@ -162,7 +162,7 @@ impl Decider<'_> {
         for (transfer, phase) in gone {
             let have_work = transfer.receivers().iter().map(|it| load.bytes_to(*it)).min() > Some(reserve);
             memory.freed = memory.freed.max(if have_work { Freed::Place } else { Freed::Broker });
-            evening.release(transfer, *phase, &mut memory.fresh, observed.now);
+            evening.release(transfer, *phase, &mut memory.fresh, observed);
             let was_cancelled = memory.congestion.cancelled.remove(transfer.id());
             match (transfer, phase) {
                 (_, Phase::Pending | Phase::Obsolete) if was_cancelled => {

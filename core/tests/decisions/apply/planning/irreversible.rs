@@ -117,12 +117,17 @@ fn an_abort_names_the_broker_whose_cleaning_a_cancelled_copy_has_paused() {
     use kafka_node_core::apply::paused_cleaning::warning;
     use kafka_node_core::cluster::documents::roll::RollState;
     use kafka_node_core::membership::placement::Goal;
+    use kafka_node_core::model::{MoveProgress, NodeName, ObjectionCode};
 
     let drains = vec![(BrokerId(2), "/a".to_owned())];
     let goal = Goal { directories: drains.clone(), ..Goal::default() };
     let restart = Stage::Restart { jvms: vec![("n2".to_owned(), vec![Role::Kafka])], first: None, drains };
     let mut change = change(&[Stage::Move { goal }, restart]);
     assert!(change.interrupted_drains(None).is_empty(), "it runs");
+    change.stop(&NodeName::new("n1"), ObjectionCode::StepFailed, "it no longer fits");
+    assert!(change.interrupted_drains(None).is_empty(), "no copy has begun");
+    change.moving.progress = Some(MoveProgress::default());
+    assert_eq!(change.interrupted_drains(None), [BrokerId(2)].into());
     change.flow.state = RollState::Aborted { by: "root".to_owned() };
     let said = |release: &str| {
         warning(&case("", "").config, &change.interrupted_drains(None), &[(BrokerId(2), release.to_owned())].into())
