@@ -208,10 +208,22 @@ pub fn empty_member(config: &Config, role: Role, names: &[NodeName], voters: &[V
         );
         return Guard::MemberEmpty.holds(role, text, remedy);
     }
-    let enough = if is_dynamic { "all controllers" } else { "most nodes" };
-    let text =
-        format!("{role} has no data yet: it starts when the others have a quorum, or with {enough} of a new cluster");
-    let wait = WaitReason::Quorum { role, silent, not_serving };
+    let text = format!(
+        "{role} has no data yet: it starts when the others have a quorum, or with all members of a new cluster"
+    );
+    // The first voters of a dynamic quorum need the directory id of each member.
+    let without = match is_dynamic {
+        true => "to begin a new cluster with fewer controllers, remove the others from the configuration".to_owned(),
+        false => format!("only if the cluster is new, you can begin with a majority: run {touch} on each of its nodes"),
+    };
+    let wait = match silent.is_empty() {
+        true => WaitReason::Quorum { role, silent, not_serving },
+        false => WaitReason::MembersAwaited {
+            role,
+            silent,
+            help: format!("start {missing}, or check the network; {without}"),
+        },
+    };
     Finding { weight: Weight::Note, ..Guard::MemberEmpty.holds(role, text, "").waits_for(wait) }
 }
 

@@ -4,8 +4,8 @@
 //! The question is a connection that is closed without a byte, which a JVM on that port ignores. A request of a JVM or of
 //! a client gets no reply. A node that needs a proof asks again (`client::connection::exchange`).
 //!
-//! Connections are served at the same time. Otherwise a few idle ones would make this node look absent, and a new cluster
-//! does not wait for an absent node.
+//! Connections are served at the same time. Otherwise a few idle ones would make this node look absent, and an empty
+//! quorum does not wait for an absent broker.
 //!
 //! Effects: listens on a port, on a thread.
 

@@ -27,6 +27,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         MemberStarting { role },
         MemberSilent { role, since },
         Quorum { role, silent: nodes(), not_serving: nodes() },
+        MembersAwaited { role, silent: nodes(), help: text() },
         ControllerObserver { next: text() },
         SeparateQuorums { leaders: nodes() },
         VoterAddresses { logged: vec![text()] },

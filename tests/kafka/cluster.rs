@@ -82,7 +82,10 @@ fn three_nodes_started_in_reverse_order_serve_outlive_a_crash_and_stop_cleanly()
         bed.until(3, "waiting for a quorum", START, |s| waits_for(s, "quorum") && s["node"]["state"] == "waiting");
     assert_eq!(waiting["services"]["kafka"]["state"], "waiting", "{waiting:#}");
     bed.start(2);
-    bed.until(3, "ready on two of three", START, ready);
+    let two = bed.until(2, "waiting for the last member", START, |s| {
+        s["waiting_for"].to_string().contains("no response from kafkanode1;")
+    });
+    assert_eq!(pid_of(&two, "zookeeper"), None, "{two:#}");
     bed.start(1);
     for n in [1, 2, 3] {
         let status = bed.until(n, "ready", START, ready);

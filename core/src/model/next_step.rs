@@ -28,6 +28,7 @@ impl WaitReason {
             R::Quorum { silent, .. } if !silent.is_empty() => {
                 "start the nodes that do not respond, or check the network"
             }
+            R::MembersAwaited { help, .. } => help,
             R::BehindInSync { offline: 0, .. } => "wait while that number falls, and stop no other node",
             R::BrokerRefuses | R::BrokerUnregistered { .. } => READ_LOG,
             R::Directory { .. } | R::ControllerAccess { .. } | R::ZooKeeperAccess { .. } => CHECK,

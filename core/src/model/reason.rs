@@ -62,6 +62,13 @@ pub enum WaitReason {
     /// `silent` members do not respond; `not_serving` members respond, but do not serve clients yet.
     #[error(fmt = quorum)]
     Quorum { role: Role, silent: Vec<NodeName>, not_serving: Vec<NodeName> },
+    /// A member without data has found only others without data. The `silent` ones may have the cluster's metadata.
+    #[error(
+        "no {} quorum: no response from {}; this member has no data, and a new cluster needs each member once",
+        quorum_of(*.role),
+        List(.silent, ", ")
+    )]
+    MembersAwaited { role: Role, silent: Vec<NodeName>, help: String },
     /// `next` is what kafka-node does about it, or what it waits for.
     #[error(
         "the controller has no vote: the dynamic quorum lists it only as an observer, as after a disk was replaced; {next}"
@@ -271,7 +278,9 @@ impl WaitReason {
 
     /// The nodes without which there is no quorum.
     pub fn silent_members(&self) -> Vec<String> {
-        let WaitReason::Quorum { silent, .. } = self else { return Vec::new() };
+        let (WaitReason::Quorum { silent, .. } | WaitReason::MembersAwaited { silent, .. }) = self else {
+            return Vec::new();
+        };
         silent.iter().map(NodeName::to_string).collect()
     }
 
@@ -294,7 +303,7 @@ impl WaitReason {
             WaitReason::MemberStarting { .. } => "zookeeper-starting",
             WaitReason::MemberSilent { role: Role::Controller, .. } => "controller-silent",
             WaitReason::MemberSilent { .. } => "zookeeper-silent",
-            WaitReason::Quorum { .. } => "quorum",
+            WaitReason::Quorum { .. } | WaitReason::MembersAwaited { .. } => "quorum",
             WaitReason::ControllerObserver { .. } => "controller-observer",
             WaitReason::SeparateQuorums { .. } => "quorum-separate",
             WaitReason::VoterAddresses { .. } => "voter-addresses",

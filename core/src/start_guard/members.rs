@@ -12,7 +12,7 @@ use super::copies::LogEnd;
 pub enum EmptyStart {
     /// It starts, and copies the data of the others.
     Join,
-    /// It starts together with the other members without data, as a new cluster.
+    /// No member has data. It starts together with the others, as a new cluster.
     Form,
     Wait,
 }
@@ -54,8 +54,8 @@ fn empty_start(voters: &[Voter], own: usize) -> EmptyStart {
         return EmptyStart::Join;
     }
     if count(Voter::Running) == 0 {
-        let is_new = count(Voter::Emptied) == 0 && count(Voter::New) >= majority;
-        return if all_respond || is_new { EmptyStart::Form } else { EmptyStart::Wait };
+        // New machines cannot tell a new cluster from one whose only member with data is down.
+        return if all_respond { EmptyStart::Form } else { EmptyStart::Wait };
     }
     // A majority elects its leader without help. A minority gets one vote after the other, so that the first quorum
     // needs every member with data; two empty members could elect each other.
@@ -112,7 +112,7 @@ mod tests {
     fn a_member_without_data_votes_only_if_no_change_can_be_lost() {
         use EmptyStart::{Form, Join, Wait};
         use Voter::{Emptied, InQuorum, New, Running, Silent};
-        let cases: [(&[Voter], usize, EmptyStart); 17] = [
+        let cases: [(&[Voter], usize, EmptyStart); 18] = [
             (&[InQuorum, InQuorum, New], 2, Join),
             (&[InQuorum, Silent, InQuorum, InQuorum, Emptied], 4, Join),
             (&[Silent, Running, New], 2, Wait),
@@ -124,9 +124,10 @@ mod tests {
             (&[Running, New], 1, Join),
             (&[Running, New, Emptied], 1, Join),
             (&[Running, New, Emptied], 2, Wait),
-            (&[Silent, New, New], 2, Form),
+            (&[Silent, New, New], 2, Wait),
+            (&[New, New, New], 2, Form),
             (&[Silent, Silent, Silent, New, New], 4, Wait),
-            (&[Silent, Silent, New, New, New], 4, Form),
+            (&[Silent, New, New, New, New], 4, Wait),
             (&[Silent, Emptied, New], 2, Wait),
             (&[Silent, Emptied, Emptied], 2, Wait),
             (&[Emptied, Emptied, Emptied], 1, Form),
@@ -143,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_claim_without_proof_can_only_make_a_member_wait() {
-        use EmptyStart::{Form, Join, Wait};
+        use EmptyStart::{Join, Wait};
         use Voter::{Emptied, InQuorum, New, Running, Silent};
         let cases: [(&[Voter], &[Voter], EmptyStart); 8] = [
             (&[New], &[New, New], Wait),
@@ -152,7 +153,7 @@ mod tests {
             (&[New, New], &[Running], Wait),
             (&[New, Running], &[New], Wait),
             (&[New, New, New, Silent], &[Emptied], Wait),
-            (&[New, New], &[New], Form),
+            (&[New, New], &[New], Wait),
             (&[New, InQuorum], &[New], Join),
         ];
         for (proven, unproven, expected) in cases {

@@ -60,9 +60,6 @@ const FORM: &[u8] = b"kafka-node: form\n";
 
 /// The time limit of one exchange with another voter.
 const LIMIT: Duration = Duration::from_millis(1500);
-/// A combined JVM with data does not respond while Java starts, so two new machines that boot together with it would
-/// take it for absent, and form a new cluster. Its node has no broker port to stand in on.
-const SILENT_JVM_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Whether a member may start.
 pub(crate) enum Admission {
@@ -78,8 +75,6 @@ pub(crate) struct EmptyMember {
     listener: Option<Listener>,
     /// The controller's directory was formatted during this wait, so no quorum knows its id.
     is_new_directory: bool,
-    /// From when on the members without data may form a cluster although a combined node is silent.
-    forms_without: Option<Deadline>,
 }
 
 impl EmptyMember {
@@ -145,16 +140,7 @@ impl EmptyMember {
         if !has_consent {
             survey.hear_brokers(plan, role, inquire);
         }
-        let Survey { mut start, finding, members, .. } = survey;
-        let is_silent_jvm =
-            |(node, member): (&Node, &Member)| node.is_combined() && member.claim.proven() == Voter::Silent;
-        if start == EmptyStart::Form && voters(config, role).zip(&members).any(is_silent_jvm) {
-            if !self.forms_without.get_or_insert_with(|| Deadline::after(SILENT_JVM_PATIENCE)).is_over() {
-                start = EmptyStart::Wait;
-            }
-        } else {
-            self.forms_without = None;
-        }
+        let Survey { start, finding, members, .. } = survey;
         if start == EmptyStart::Form {
             if directory.is_some() {
                 let all: Option<Vec<_>> = members.iter().map(|member| member.directory).collect();

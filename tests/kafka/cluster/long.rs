@@ -62,7 +62,7 @@ mod variants {
 }
 
 fn a_node_alone_serves_once_the_others_come(bed: &mut Bed) {
-    // Otherwise the server of a new node starts only with a second one.
+    // Otherwise the server of a new node starts only with all others.
     std::fs::write(bed.node_dir(1).join("run/start-empty"), "").expect("written");
     bed.start(1);
     let alone =

@@ -59,11 +59,17 @@ fn a_replaced_member_starts_only_when_the_others_have_a_quorum() {
 }
 
 #[test]
-fn two_of_three_new_members_form_a_cluster() {
-    let mut nodes = [93, 94].map(|number| member(number, [93, 94, 95], NO_QUORUM));
-    nodes[0].run();
-    nodes[0].status_with("waiting", |status| status["waiting_for"][0]["code"] == "quorum" && !runs(status));
-    nodes[1].run();
+fn a_new_cluster_needs_each_member_once() {
+    let mut nodes = [94, 93, 95].map(|number| member(number, [93, 94, 95], NO_QUORUM));
+    nodes[..2].iter_mut().for_each(Node::run);
+    for node in &nodes[..2] {
+        let status = node.status_with("a decision", |status| runs(status) || waits_for(status, "no response from n95"));
+        assert!(!runs(&status) && status["waiting_for"][0]["code"] == "quorum", "{status:#}");
+        let (words, _, _) = node.cli(&["why"]);
+        let touch = format!("touch {}", node.path("run/start-empty").display());
+        assert!(words.contains("start n95") && words.contains(&touch), "{words}");
+    }
+    nodes[2].run();
     nodes.iter().for_each(|node| drop(node.status_with("started", runs)));
 }
 

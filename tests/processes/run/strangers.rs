@@ -46,7 +46,7 @@ fn secured(number: u8, first: u8) -> Node {
     node
 }
 
-fn edit(node: &Node, file: &str, from: &str, to: &str) {
+pub fn edit(node: &Node, file: &str, from: &str, to: &str) {
     let text = fs::read_to_string(node.path(file)).expect("the file");
     assert!(text.contains(from), "{text}");
     fs::write(node.path(file), text.replace(from, to)).expect("written");
@@ -103,7 +103,7 @@ fn serve(number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + S
 }
 
 /// Handles each connection to this port of the node `number`, until the tests end.
-fn serve_in(net: u8, number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) {
+pub fn serve_in(net: u8, number: u8, port: u16, handle: impl Fn(TcpStream) -> io::Result<()> + Send + 'static) {
     let listener = TcpListener::bind((format!("127.0.{net}.{number}"), port)).expect("a port");
     thread::spawn(move || listener.incoming().flatten().for_each(|stream| drop(handle(stream))));
 }
@@ -112,7 +112,7 @@ fn reply_always(number: u8, port: u16, reply: &'static [u8]) {
     serve(number, port, always(reply));
 }
 
-fn always(reply: &'static [u8]) -> impl Fn(TcpStream) -> io::Result<()> {
+pub fn always(reply: &'static [u8]) -> impl Fn(TcpStream) -> io::Result<()> {
     move |mut stream| stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(reply))
 }
 
@@ -126,7 +126,7 @@ fn send(address: &str, message: &[u8], limit: Duration) -> Vec<u8> {
 }
 
 #[track_caller]
-fn assert_waits(node: &Node, text: &str) {
+pub fn assert_waits(node: &Node, text: &str) {
     let has_started = |status: &Value| runs(status) || controller_runs(status);
     let status = node.status_with(text, |status| has_started(status) || waits_for(status, text));
     assert!(!has_started(&status), "it has started: {status:#}");
@@ -201,8 +201,8 @@ fn idle_connections_do_not_silence_a_waiting_member() {
 }
 
 #[test]
-fn two_new_members_form_a_cluster_while_one_has_the_next_passwords_too() {
-    let mut nodes = [43, 44].map(|number| secured(number, 43));
+fn new_members_form_a_cluster_while_one_has_the_next_passwords_too() {
+    let mut nodes = [43, 44, 45].map(|number| secured(number, 43));
     fs::create_dir(nodes[0].path("state")).expect("made");
     fs::rename(nodes[0].path("bundle/kafka.login"), nodes[0].path("state/kafka.login")).expect("moved");
     fs::write(nodes[0].path("bundle/kafka.login"), login("kafka-node-2", "next")).expect("written");
@@ -260,8 +260,8 @@ fn a_new_machine_that_has_seen_an_open_broker_still_needs_the_proof_of_a_supervi
 
 #[test]
 fn new_machines_of_an_open_or_half_secured_cluster_form_a_quorum() {
-    for (net, phases) in [(43, ["open", "open"]), (44, ["offered", "closed"])] {
-        let mut nodes = [(1, phases[0]), (2, phases[1])].map(|(it, phase)| in_phase(secured_in(net, it), phase));
+    for (net, phases) in [(43, ["open", "open", "open"]), (44, ["offered", "closed", "used"])] {
+        let mut nodes = [1, 2, 3].map(|it| in_phase(secured_in(net, it), phases[usize::from(it) - 1]));
         nodes.iter_mut().for_each(Node::run);
         nodes.iter().for_each(|node| drop(node.status_with("started", runs)));
     }
@@ -274,8 +274,8 @@ fn a_new_machine_without_its_bundle_believes_no_supervisor() {
     node.run();
     assert_waits(&node, "no response from n2, n3");
     send("127.0.45.1", b"kafka-node: form\n", PATIENCE);
-    serve_in(45, 3, PEER_PORT, always(NEW));
-    assert_waits(&node, "really no data on n3:");
+    [2, 3].into_iter().for_each(|number| serve_in(45, number, PEER_PORT, always(NEW)));
+    assert_waits(&node, "really no data on n2, n3:");
 }
 
 #[test]

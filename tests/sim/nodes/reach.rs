@@ -96,7 +96,7 @@ impl World {
     /// The copies that a quorum with this `log` passes over, although one of its members could know of them.
     ///
     /// Members that have data are not compared with each other, so those that have returned to a snapshot may outvote
-    /// the others. And new machines that are a majority cannot know of a node that is down.
+    /// the others.
     pub fn passed_over(&self, log: &MetadataLog) -> Vec<String> {
         let listening = (0..self.cluster.voters).filter(|node| self.listens(*node));
         let heard = |node: usize| self.hosts[node].member.as_ref()?.heard.as_ref();
@@ -107,9 +107,8 @@ impl World {
                 copies.push(format!("the broker of node{}", broker.node + 1));
             }
         }
-        let are_new = self.is_majority(|node| heard(node).is_some_and(|it| it.is_new));
         let have_data = self.is_majority(|node| self.listens(node) && self.member_log(node).is_some());
-        if !are_new && !have_data {
+        if !have_data {
             copies.extend(self.members_with_latest().map(|node| format!("the member of node{}", node + 1)));
         }
         copies

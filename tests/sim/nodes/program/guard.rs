@@ -67,8 +67,6 @@ pub struct Guard {
 /// What the brokers that a starting member could reach have shown.
 pub struct Testimony {
     pub brokers: Vec<Shown>,
-    /// The member was on a machine that had never run.
-    pub is_new: bool,
 }
 
 pub struct Shown {
@@ -247,7 +245,7 @@ impl World {
         if start != EmptyStart::Wait {
             let guard = &mut self.hosts[node].guard;
             let brokers = if std::mem::take(&mut guard.is_formed) { Vec::new() } else { brokers };
-            (guard.waits_as, guard.heard) = (None, Some(Testimony { brokers, is_new }));
+            (guard.waits_as, guard.heard) = (None, Some(Testimony { brokers }));
         }
         start
     }

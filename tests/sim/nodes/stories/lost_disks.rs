@@ -99,8 +99,10 @@ fn two_of_three_combined_nodes_of_a_static_quorum_are_replaced() {
 }
 
 #[test]
-fn two_new_machines_cannot_know_of_a_third_that_is_down() {
-    expect_ending(&two_new_machines(Kind::combined(Release::Kraft4), 30 * SEC), Ending::LostMetadata);
+fn two_new_machines_wait_for_a_third_that_is_down() {
+    for kind in Kind::tried().filter(|kind| !kind.is_dynamic) {
+        expect_ending(&two_new_machines(kind, 90 * SEC), Ending::Healthy);
+    }
 }
 
 #[test]
