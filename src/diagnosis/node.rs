@@ -44,6 +44,7 @@ use crate::recover::{self, held_topics};
 use crate::report::ask;
 use crate::report::status::{StatusReport, jvms};
 use crate::start_guard::guard;
+use crate::start_guard::patience::IN_FORECAST;
 use crate::start_guard::survey::{Site, inquire_directly};
 
 use super::standstill::{self, Scope};
@@ -75,6 +76,8 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let (mut findings, plan) = examine(config, &access(), running.as_ref());
     findings.extend(address);
     findings.extend(kept);
+    // What the guards would say at a start. A slow node may use up their patience, and the last requests follow that.
+    let forecast = Deadline::after(IN_FORECAST + LIMIT * 2);
     let losses = plan.clone().map(|plan| spawn(move || member_findings(&plan)));
     // A broker that runs has what the cluster expects of it, or is getting it.
     let runs_broker = running.as_ref().is_some_and(|report| jvms(report).iter().any(|(role, _)| *role == Role::Kafka));
@@ -92,13 +95,15 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     // A proof replaces the warning about the same address.
     findings.retain(|it| it.code != LOOPBACK_CODE || judged.iter().all(|proof| proof.code != LOOPBACK_CODE));
     findings.splice(..0, judged);
-    let mut losses = losses.and_then(|losses| losses.wait(Deadline::after(LIMIT * 2))).unwrap_or_default();
+    let forecast = forecast.max(Deadline::after(LIMIT * 2));
+    let guards = [losses, broker].into_iter().flatten();
+    let mut losses = Vec::from_iter(guards.flat_map(|found| found.wait(forecast).unwrap_or_else(unfinished_forecast)));
     // A moved log that the checks before a start have found holds the controller back, whatever the other ones do.
     let is_moved = |it: &Finding| it.guard() == Some(Guard::MetadataElsewhere);
     losses.retain(|it| !is_moved(it) || !findings.iter().any(is_moved));
     findings.extend(losses);
     let deadline = Deadline::after(LIMIT);
-    let others = [broker, voters, clocks, on_hold, znodes, readers, Some(strays), Some(lowered)];
+    let others = [voters, clocks, on_hold, znodes, readers, Some(strays), Some(lowered)];
     findings.extend(others.into_iter().filter_map(|found| found?.wait(deadline)).flatten());
     // A cause that this command has found too is said once.
     if findings.iter().all(|finding| finding.weight != Weight::Refuse) {
@@ -106,6 +111,11 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     }
     findings.extend(stuck.and_then(|found| found.wait(Deadline::after(standstill::LIMIT))).unwrap_or_default());
     sorted(findings)
+}
+
+fn unfinished_forecast() -> Vec<Finding> {
+    let text = "cannot determine whether a start would wait to protect data: a disk or another node is too slow";
+    vec![Finding::new(Weight::Note, "not-known", text, "")]
 }
 
 /// The warning if the files have an edit that deletes records, and nobody has put it into effect. Blocks.

@@ -1,11 +1,12 @@
-//! Passes to the supervisor's loop what an automatic action has done outside of it, so that the history has that.
+//! Passes to the supervisor's loop what an automatic action has done or skipped outside of it, so that the history has
+//! that.
 //!
 //! Effects: through `lock`, a queue of the whole process. In a command or a child nothing reads it.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use crate::model::{Automatic, Notice};
+use crate::model::{Automatic, Notice, Role};
 
 use super::lock;
 
@@ -25,6 +26,13 @@ pub(crate) fn acted(action: Automatic, text: impl Into<String>) {
 pub(crate) fn would_act(action: Automatic, would: String) {
     if lock(&REPORTED).insert(would.clone()) {
         add(Notice::WouldAct { action, would });
+    }
+}
+
+/// `role` starts, although a check has had no result. Each reason is a sentence.
+pub(crate) fn skipped_checks(role: Role, reasons: &[String]) {
+    if !reasons.is_empty() {
+        add(Notice::CheckSkipped { role, why: reasons.join("; ") });
     }
 }
 

@@ -426,6 +426,7 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::FormerSettingsFail { .. } => ("settings", "configured"),
         Notice::Withheld { .. } | Notice::WouldAct { .. } => ("health", "withheld"),
         Notice::Acted { .. } => ("action", ""),
+        Notice::CheckSkipped { .. } | Notice::StartsUnread { .. } => ("check", "skipped"),
         Notice::GateWaits { kind: DownKind::Stop, .. } => ("stop", "waits"),
         Notice::WatchdogOff { .. } => ("health", "watchdog-off"),
         Notice::WatchdogOn => ("health", "watchdog-on"),
@@ -446,7 +447,6 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         // action or an event.
         Notice::Starts { .. }
         | Notice::Waits { .. }
-        | Notice::StartsUnread { .. }
         | Notice::StartsOnPeers { .. }
         | Notice::QuorumLost { .. }
         | Notice::BrokerBehind { .. }

@@ -285,7 +285,7 @@ impl Probes {
     /// The broker starts. Reports what it starts without.
     pub(super) fn note_broker_start(&mut self, losses: Losses) {
         let guards = Arc::clone(self.guards.entry(Role::Kafka).or_default());
-        let (plan, journal) = (Arc::clone(&self.plan), self.journal.clone());
+        let plan = Arc::clone(&self.plan);
         spawn_blocking(move || {
             let mut guards = guards.lock().unwrap_or_else(PoisonError::into_inner);
             guards.rescue.note_start(&plan.config);
@@ -293,12 +293,6 @@ impl Probes {
             let aftermath = guards.broker.note_start(&plan.config);
             losses.report(LossKind::OnlyReplica, aftermath.gone);
             losses.report(LossKind::Overridden, aftermath.given_up);
-            if let Some(why) = aftermath.unchecked {
-                let text = format!(
-                    "the broker starts with a log directory that is new or lacks records, and kafka-node has not checked whether that can erase other replicas: {why}"
-                );
-                journal.say(Priority::Warning, text);
-            }
         });
     }
 

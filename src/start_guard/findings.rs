@@ -40,6 +40,15 @@ pub(super) fn of(config: &Config, hold: &Hold, metadata: Option<&Path>) -> Findi
                 "correct that; or, only if kafka-topics.sh --describe shows another leader for each of its partitions: {anyway}"
             ),
         ),
+        Danger::Unanswered(error) => {
+            let text = format!("kafka-node cannot compare the broker's disks with the cluster's metadata yet: {error}");
+            let remedy = format!(
+                "wait: after {} s the broker starts without this check; to start at once: {anyway}",
+                PATIENCE.as_secs()
+            );
+            let reason = WaitReason::MetadataUnread { text: format!("{text}; help: {remedy}") };
+            replicas_lost(Weight::Wait, &text, &remedy).waits_for(reason)
+        }
         Danger::WouldLead(endangered) => would_lead(config, endangered, &hold.running, &anyway),
         Danger::Unkept { partitions, error } => replicas_lost(
             Weight::Refuse,

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::checks::Finding;
 use crate::config::Config;
+use crate::logs::deeds;
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
@@ -46,6 +47,8 @@ pub(crate) struct StartGuard {
     known: Option<Known>,
     /// That of the start that is due.
     aftermath: Aftermath,
+    /// What was not checked for that start.
+    skipped: Vec<String>,
 }
 
 impl StartGuard {
@@ -134,13 +137,15 @@ impl StartGuard {
             let text = format!("the broker stays an eligible leader of partitions that it has lost: {error}");
             journal.say(Priority::Warning, text);
         }
+        let unchecked = permit.aftermath.unchecked.iter();
+        self.skipped = unchecked.map(|why| format!("its disks were not compared with the cluster: {why}")).collect();
+        self.skipped.extend(permit.skipped);
         if permit.unsearched > 0 {
-            let text = format!(
+            self.skipped.push(format!(
                 "{} of the replicas were not compared with their leaders, because those could not be asked or the \
-                 disks were slow; if the broker truncates them, kafka-node has no copy",
+                 disks were slow, so kafka-node has no copy if the broker truncates them",
                 permit.unsearched
-            );
-            journal.say(Priority::Warning, text);
+            ));
         }
         for tail in &permit.tails {
             let place = tail.place(&config.paths.state_dir);
@@ -161,6 +166,7 @@ impl StartGuard {
     pub(crate) fn note_start(&mut self, config: &Config) -> Aftermath {
         let _ = fs::remove_file(override_file(config));
         let _ = fs::remove_file(file(config));
+        deeds::skipped_checks(Role::Kafka, &self.skipped);
         std::mem::take(self).aftermath
     }
 }
@@ -219,7 +225,7 @@ fn survey(config: &Config, site: &Site, purpose: Purpose, known: Known, inquire:
     let inquiry = Inquiry::Start { site: site.clone(), asks_cluster, known: known.clone(), is_forecast };
     let error = match inquire(config, inquiry) {
         Ok(Report::Start(survey)) => return *survey,
-        Ok(Report::Witnesses(_) | Report::Resigned) => "the reply does not fit the request".to_owned(),
+        Ok(Report::Witnesses { .. } | Report::Resigned) => "the reply does not fit the request".to_owned(),
         Err(error) => error,
     };
     let (directories, state_dir) = (site.directories.clone(), config.paths.state_dir.clone());

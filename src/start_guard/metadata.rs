@@ -24,11 +24,17 @@ use crate::model::{BrokerId, QuorumAnswer};
 use super::copies::BatchHeader;
 use super::image::Image;
 use super::metadata_copy::{Afterlife, MetadataCopy};
+use super::patience::Patience;
 use super::segments;
 use super::start::ClusterView;
 
-/// A controller that runs replies within milliseconds. A start waits this long for one whose machine is down.
+/// The start of a combined JVM waits this long for a controller whose machine is down.
 const LEADER_LIMIT: Duration = Duration::from_secs(1);
+
+/// The first handshake also decrypts the key stores.
+pub(super) fn leader_limit(config: &Config) -> Duration {
+    if config.controller.listener.has_tls() { LEADER_LIMIT * 2 } else { LEADER_LIMIT }
+}
 
 /// The copy in `directory`; `None` if there is none. It ends at the first damaged batch, as it will after Kafka's
 /// recovery. Blocks.
@@ -93,24 +99,35 @@ pub(super) enum Presence {
 }
 
 impl Quorum {
-    pub(super) async fn find(config: &Config, deadline: Deadline) -> Result<Quorum, ClusterView> {
+    /// `connection` is the time for a machine that is down. The requests that follow have the rest of the `patience`, and
+    /// at least `limit`.
+    pub(super) async fn find(
+        config: &Config,
+        connection: Duration,
+        patience: &mut Patience,
+        limit: Duration,
+    ) -> Result<Quorum, ClusterView> {
         let controllers = Controller::all(config);
-        // The first handshake also decrypts the key stores.
-        let limit = if config.controller.listener.has_tls() { LEADER_LIMIT * 2 } else { LEADER_LIMIT };
-        let search = Deadline::after(limit);
-        let leader = quorum::leader(&controllers, limit).await.filter(|(_, seen)| seen.high_watermark >= 0);
-        let found =
-            leader.and_then(|(address, seen)| Some((controllers.iter().find(|it| it.address == address)?, seen)));
+        let outcomes = patience.limits(connection).ask_controllers(&controllers).await;
+        let found = quorum::active(&outcomes).and_then(|seen| {
+            let (id, _) = outcomes.iter().find(|(_, it)| matches!(it, ControllerOutcome::Leads(it) if it == seen))?;
+            Some((controllers.iter().find(|it| it.id == *id)?, seen.clone()))
+        });
         let Some((controller, seen)) = found else {
-            // A denial arrives at once, so a silent machine need not be awaited again.
-            let outcomes = quorum::probe_all(&controllers, search.left().max(LEADER_LIMIT / 4)).await;
             let denial = outcomes.iter().find_map(|(_, outcome)| match outcome {
                 ControllerOutcome::NoAccess(error) => Some(error.clone()),
                 _ => None, // any other controller may still elect a leader that kafka-node can ask
             });
             return Err(match denial {
                 Some(error) => ClusterView::Unreadable { error, is_denied: true },
-                None if config.this_node().is_combined() => ClusterView::NoQuorum,
+                None if config.this_node().is_combined() => {
+                    let may_run = outcomes.iter().filter(|(_, it)| !matches!(it, ControllerOutcome::Refused));
+                    if may_run.count() * 2 > outcomes.len() {
+                        let why = "the other controllers may have a quorum, but no active one has replied";
+                        patience.skip(format!("its disks were not compared with the cluster: {why}"));
+                    }
+                    ClusterView::NoQuorum
+                }
                 // The supervisor has seen a quorum, or cannot tell.
                 None if quorum::answers(&outcomes).contains(&QuorumAnswer::NotServing) => ClusterView::Leaderless,
                 None => invalid("no controller responds".to_owned()),
@@ -120,7 +137,7 @@ impl Quorum {
         Ok(Quorum {
             log: MetadataLog { client: controller.client(), cluster_id, epoch: seen.epoch, snapshot: None },
             seen,
-            deadline,
+            deadline: patience.deadline.max(Deadline::after(limit)),
         })
     }
 
@@ -157,7 +174,8 @@ impl Quorum {
     }
 
     /// What the quorum has committed, and whether `broker` has run for long after the end of its `own` copy. If the
-    /// quorum has all of that copy, only the rest is read. That may be much, so it has `limit` after the first reply.
+    /// quorum has all of that copy, only the rest is read. That may be much, so it has at least `limit` after the
+    /// first reply.
     pub(super) async fn read(
         &mut self,
         own: Option<MetadataCopy>,
@@ -176,7 +194,7 @@ impl Quorum {
                 Fetched::Snapshot(_) => afterlife = Some(Afterlife::after(last, broker)),
                 Fetched::Beyond => {}
             }
-            self.deadline = Deadline::after(limit);
+            self.deadline = self.deadline.max(Deadline::after(limit));
         }
         loop {
             let (bytes, committed) = match self.fetch(copy.end()).await? {
@@ -207,7 +225,9 @@ impl Quorum {
 /// What the quorum has committed by now. A broker's copy may lack any part of that.
 pub(crate) async fn committed(config: &Config, deadline: Deadline) -> Result<Image, String> {
     let reading = async {
-        let mut quorum = Quorum::find(config, deadline).await?;
+        let mut quorum =
+            Quorum::find(config, leader_limit(config), &mut Patience::of(Duration::ZERO), Duration::ZERO).await?;
+        quorum.deadline = deadline;
         quorum.confirm(config).await?;
         quorum.read(None, config.this_node().broker, deadline.left()).await
     };

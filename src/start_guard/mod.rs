@@ -9,6 +9,7 @@ pub(crate) mod guard;
 pub(crate) mod metadata;
 #[cfg(test)]
 pub(crate) mod mutation_tests;
+pub(crate) mod patience;
 pub(crate) mod peers;
 pub(crate) mod segments;
 pub(crate) mod stamps;

@@ -24,6 +24,7 @@ use crate::config::{Config, Listener, Node};
 use crate::model::{BrokerId, PartitionId, Role};
 
 use super::copies::{BatchHeader, Holdings, LogEnd};
+use super::patience::{NoReply, Patience};
 use super::stand_in::{Message, StandIn};
 
 pub(crate) enum Peer {
@@ -53,16 +54,46 @@ impl Peer {
 
 /// Asks the nodes of `brokers` at the same time. One without an entry in the configuration is left out.
 pub(crate) async fn ask(config: &Config, brokers: &BTreeSet<BrokerId>, limit: Duration) -> BTreeMap<BrokerId, Peer> {
+    let questions = clients(config, brokers)
+        .map(|(node, client)| async move { (node.broker, ask_one(&node, client, limit).await) });
+    in_parallel(questions).await.into_iter().flatten().collect()
+}
+
+/// As [`ask`], but `limit` is only for a machine that is down.
+pub(super) async fn ask_patiently(
+    config: &Config,
+    brokers: &BTreeSet<BrokerId>,
+    limit: Duration,
+    patience: &mut Patience,
+) -> BTreeMap<BrokerId, Peer> {
+    let limits = patience.limits(limit);
+    let questions = clients(config, brokers).map(|(node, client)| async move {
+        let address = between_brokers(&node).map(|listener| listener.advertised.to_string());
+        let address = client.as_ref().map(|client| client.address().to_owned()).or(address).unwrap_or_default();
+        (limits.await_reply(&address, ask_one(&node, client, limits.beyond())).await, node)
+    });
+    let mut peers = BTreeMap::new();
+    for (reply, node) in in_parallel(questions).await.into_iter().flatten() {
+        if matches!(reply, Err(NoReply::Late)) {
+            patience.skip(late(&node));
+        }
+        peers.insert(node.broker, reply.unwrap_or_else(|_| Peer::Silent("no response".to_owned())));
+    }
+    peers
+}
+
+/// The sentence for [`Patience::skip`].
+pub(super) fn late(node: &Node) -> String {
+    format!("{} runs, but has not told in time what its broker has", node.name)
+}
+
+fn clients(config: &Config, brokers: &BTreeSet<BrokerId>) -> impl Iterator<Item = (Node, Option<BrokerClient>)> {
     let connector = Connector::of(config);
-    let nodes = config.nodes_with(Role::Kafka).filter(|node| brokers.contains(&node.broker));
-    let questions = nodes.map(|node| {
+    config.nodes_with(Role::Kafka).filter(|node| brokers.contains(&node.broker)).map(move |node| {
         let is_own = node.name == config.this_node().name;
         let listener = node.client_listener().filter(|listener| is_own || !listener.is_loopback);
-        let client = listener.map(|listener| connector.client(listener.advertised.to_string()));
-        let node = node.clone();
-        async move { (node.broker, ask_one(&node, client, limit).await) }
-    });
-    in_parallel(questions).await.into_iter().flatten().collect()
+        (node.clone(), listener.map(|listener| connector.client(listener.advertised.to_string())))
+    })
 }
 
 /// Those of `brokers` that run.

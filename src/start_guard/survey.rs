@@ -30,14 +30,15 @@ use super::image::UNCLEAN_ELECTION;
 use super::marks::Standing;
 use super::metadata::{self, Presence, Quorum};
 use super::metadata_copy::{MetadataCopy, committed_after};
+use super::patience::Patience;
 use super::peers::{self, Peer};
 use super::start::{ClusterView, LostReplica};
 use super::tails;
 use super::witnesses::{self, Testimony};
 use super::{segments, zookeeper};
 
-/// The time for an inquiry in all.
-pub(crate) const LIMIT: Duration = Duration::from_secs(60);
+/// The time for an inquiry in all. Slow replies may take a third of it.
+pub(crate) const LIMIT: Duration = Duration::from_secs(90);
 
 /// [`inquire_directly`] in a command, `runtime::child::inquire_in_child` in the supervisor. Blocks.
 pub(crate) type Inquire = fn(&Config, Inquiry) -> Result<Report, String>;
@@ -53,8 +54,8 @@ pub enum Inquiry {
         is_forecast: bool,
     },
     /// What all nodes show about the metadata, except for those of `new` brokers. A running broker shows only whether it
-    /// has partitions, so it is asked only for that.
-    Witnesses { site: Site, new: Vec<BrokerId>, asks_running: bool },
+    /// has partitions, so it is asked only for that. `patience` is the time for slow replies.
+    Witnesses { site: Site, new: Vec<BrokerId>, asks_running: bool, patience: Duration },
     /// This controller is empty, and about to join the others, which have no quorum.
     Resignation { controller: i32 },
 }
@@ -62,7 +63,7 @@ pub enum Inquiry {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Report {
     Start(Box<Survey>),
-    Witnesses(Vec<Testimony>),
+    Witnesses { all: Vec<Testimony>, skipped: Vec<String> },
     Resigned,
 }
 
@@ -119,17 +120,21 @@ pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Repo
             let node = NodeData::read(&config, &site)?;
             Ok(Report::Start(Box::new(survey(&config, &site, node, known, asks_cluster, is_forecast).await)))
         }
-        Inquiry::Witnesses { mut site, new, asks_running } => {
-            // A disk of the broker may be gone or hang, and must not hold back the quorum member.
+        Inquiry::Witnesses { mut site, new, asks_running, patience } => {
+            let mut patience = Patience::of(patience);
+            // A disk of the broker may be gone or hang, and must not hold back the quorum member for long.
             let moved = config.clone();
             let own = spawn(move || {
                 site.directories.usable.retain(|directory| directory.is_dir());
                 NodeData::read(&moved, &site).map(|node| node.holdings).unwrap_or_default()
             });
-            let mut all = witnesses::ask_others(&config, &new, asks_running).await;
-            let holdings = own.wait(Deadline::after(ROUTINE_LIMIT)).unwrap_or_default();
+            let mut all = witnesses::ask_others(&config, &new, asks_running, &mut patience).await;
+            let holdings = own.wait(patience.deadline.max(Deadline::after(ROUTINE_LIMIT))).unwrap_or_else(|| {
+                patience.skip("the disks of this node's broker were not read in time".to_owned());
+                Holdings::default()
+            });
             all.insert(0, Testimony { node: config.this_node().name.clone(), holdings });
-            Ok(Report::Witnesses(all))
+            Ok(Report::Witnesses { all, skipped: patience.skipped })
         }
         Inquiry::Resignation { controller } => {
             metadata::resign(&config, controller).await;
@@ -191,8 +196,10 @@ async fn survey(
         is_cut: site.is_cut,
         holdings: node.holdings.clone(),
     };
-    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, is_forecast };
-    evidence::survey(&mut sources, own, known, asks_cluster).await
+    let patience = Patience::of(Duration::ZERO);
+    let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, patience, is_forecast };
+    let survey = evidence::survey(&mut sources, own, known, asks_cluster).await;
+    Survey { skipped: sources.patience.skipped, ..survey }
 }
 
 struct NodeSources<'a> {
@@ -202,6 +209,8 @@ struct NodeSources<'a> {
     origin: Instant,
     /// Stays `None` with ZooKeeper, whose client finds a server itself.
     quorum: Option<Quorum>,
+    /// It begins with the first question to the cluster.
+    patience: Patience,
     is_forecast: bool,
 }
 
@@ -235,8 +244,12 @@ impl Sources for NodeSources<'_> {
     }
 
     async fn find_leader(&mut self, limit: Duration) -> Result<(), ClusterView> {
+        self.patience = if self.is_forecast { Patience::for_forecast() } else { Patience::for_start() };
         if self.config.uses_controllers() {
-            self.quorum = Some(Quorum::find(self.config, Deadline::after(limit)).await?);
+            // A broker in a JVM of its own cannot serve without a leader, so a slow connection costs it nothing.
+            let waits_anyway = !self.config.this_node().is_combined() && !self.is_forecast;
+            let connection = if waits_anyway { STEP_LIMIT } else { metadata::leader_limit(self.config) };
+            self.quorum = Some(Quorum::find(self.config, connection, &mut self.patience, limit).await?);
         }
         Ok(())
     }
@@ -261,7 +274,7 @@ impl Sources for NodeSources<'_> {
         let unclean_by_default = elects_unclean_by_default(self.config);
         let Some(quorum) = &mut self.quorum else {
             // A new session waits for the disks of the servers, and so would that of the broker.
-            return zookeeper::own_partitions(self.config, unclean_by_default, THOROUGH_LIMIT).await;
+            return zookeeper::own_partitions(self.config, unclean_by_default, self.patience.deadline.left()).await;
         };
         let broker = self.config.this_node().broker;
         let (current, has_outlived_copy) = quorum.read(self.node.copy.take(), broker, THOROUGH_LIMIT).await?;
@@ -277,12 +290,12 @@ impl Sources for NodeSources<'_> {
     }
 
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]) {
-        ask_other_replicas(self.config, lost).await;
+        ask_other_replicas(self.config, lost, &mut self.patience).await;
     }
 
     async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned {
         let mut returned = Returned::default();
-        for (broker, peer) in peers::ask(self.config, brokers, PEER_LIMIT).await {
+        for (broker, peer) in peers::ask_patiently(self.config, brokers, PEER_LIMIT, &mut self.patience).await {
             if let Peer::Waiting(Holdings { behind_since: Some(mark), .. }) = peer {
                 returned.marks.insert(broker, mark);
             } else if peer.surely_runs(self.config) {
@@ -292,11 +305,13 @@ impl Sources for NodeSources<'_> {
         returned
     }
 
-    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
+    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration, is_patient: bool) -> Comparison {
         if self.is_forecast {
             return Comparison { tails: Vec::new(), unanswered: 0 };
         }
-        tails::tails_to_truncate(self.config, &self.node.inventory, replicas, limit).await
+        // The comparison counts the leaders that have not replied.
+        let mut patience = Patience::of(if is_patient { self.patience.deadline.left() } else { Duration::ZERO });
+        tails::tails_to_truncate(self.config, &self.node.inventory, replicas, limit, &mut patience).await
     }
 }
 
@@ -330,11 +345,12 @@ fn elects_unclean_by_default(config: &Config) -> bool {
 }
 
 /// Fills in which other replicas run, and where they end.
-async fn ask_other_replicas(config: &Config, lost: &mut [&mut LostReplica]) {
+async fn ask_other_replicas(config: &Config, lost: &mut [&mut LostReplica], patience: &mut Patience) {
     let mut brokers: BTreeSet<BrokerId> = lost.iter().flat_map(|it| it.state.replicas.iter().copied()).collect();
     brokers.remove(&config.this_node().broker);
-    let deadline = Deadline::after(PEER_LIMIT * 2 + STEP_LIMIT);
-    for (broker, mut peer) in peers::ask(config, &brokers, PEER_LIMIT).await {
+    let peers = peers::ask_patiently(config, &brokers, PEER_LIMIT, patience).await;
+    let deadline = patience.deadline.max(Deadline::after(STEP_LIMIT));
+    for (broker, mut peer) in peers {
         let shared = lost.iter().filter(|it| it.state.replicas.contains(&broker));
         let shared: Vec<PartitionId> = shared.map(|it| it.state.id.clone()).collect();
         let offsets = match &mut peer {
@@ -386,7 +402,7 @@ mod tests {
         let state = PartitionState { replicas: brokers, ..PartitionState::default() };
         let mut lost = LostReplica { state, left: LogEnd::EMPTY, running: BTreeSet::new(), others: BTreeMap::new() };
         let ask = async move || {
-            ask_other_replicas(&config, &mut [&mut lost]).await;
+            ask_other_replicas(&config, &mut [&mut lost], &mut Patience::for_start()).await;
             (peers::running(&config, &other, LIMIT).await.len(), lost.running.len())
         };
         assert_eq!(block_on(Deadline::after(LIMIT), ask), Some((1, 0)), "it may run, but nothing relies on that");

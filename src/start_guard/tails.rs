@@ -20,6 +20,7 @@ use crate::model::{DirectoryId, GIB, MIB, size};
 
 use super::disks::Inventory;
 use super::evidence::{Comparison, LastEpochs, PEER_LIMIT};
+use super::patience::Patience;
 use super::peers::{self, Peer};
 use super::segments;
 
@@ -96,12 +97,13 @@ pub(super) async fn tails_to_truncate(
     inventory: &Inventory,
     by_leader: &LastEpochs,
     limit: Duration,
+    patience: &mut Patience,
 ) -> Comparison {
     let own = config.this_node().broker;
     let mut tails = Vec::new();
     let mut unanswered: usize = by_leader.values().map(Vec::len).sum();
-    let deadline = Deadline::after(limit);
-    let leaders = peers::ask(config, &by_leader.keys().copied().collect(), limit).await;
+    let deadline = patience.deadline.max(Deadline::after(limit));
+    let leaders = peers::ask_patiently(config, &by_leader.keys().copied().collect(), limit, patience).await;
     // A dead leader has used up the time of the others.
     let left = deadline.left().max(limit / 2).max(PEER_LIMIT);
     let requests = leaders.into_iter().filter_map(|(leader, peer)| {

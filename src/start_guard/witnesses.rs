@@ -14,9 +14,11 @@ use crate::plan::Plan;
 
 use super::copies::Holdings;
 use super::members::{Witness, seed};
+use super::patience::Patience;
 use super::peers::{self, Peer};
 use super::survey::{Inquire, Inquiry, Report, Site};
 
+/// The time for a machine that is down.
 const PEER_LIMIT: Duration = Duration::from_secs(2);
 
 /// What one node has shown.
@@ -33,11 +35,18 @@ pub(crate) fn contradicting(
     with_data: &[NodeName],
     new: Vec<BrokerId>,
     inquire: Inquire,
+    patience: &mut Patience,
 ) -> Vec<NodeName> {
     let config = &plan.config;
     let site = Site::of(plan, &[], Vec::new());
-    let inquiry = Inquiry::Witnesses { site, new, asks_running: with_data.is_empty() };
-    let Ok(Report::Witnesses(all)) = inquire(config, inquiry) else { return Vec::new() };
+    let inquiry =
+        Inquiry::Witnesses { site, new, asks_running: with_data.is_empty(), patience: patience.deadline.left() };
+    let (all, skipped) = match inquire(config, inquiry) {
+        Ok(Report::Witnesses { all, skipped }) => (all, skipped),
+        Ok(Report::Start(_) | Report::Resigned) => return Vec::new(),
+        Err(error) => (Vec::new(), vec![format!("the brokers were not asked what they have: {error}")]),
+    };
+    patience.skipped.extend(skipped);
     let log_end = |member: &NodeName| all.iter().find(|it| it.node == *member)?.holdings.controller;
     let Some(seed) = seed(&with_data.iter().map(log_end).collect::<Vec<_>>()) else { return Vec::new() };
     let contradicts = |Testimony { holdings, .. }: &Testimony| {
@@ -47,17 +56,26 @@ pub(crate) fn contradicting(
 }
 
 /// The testimony of each other node that responds.
-pub(super) async fn ask_others(config: &Config, new: &[BrokerId], asks_running: bool) -> Vec<Testimony> {
+pub(super) async fn ask_others(
+    config: &Config,
+    new: &[BrokerId],
+    asks_running: bool,
+    patience: &mut Patience,
+) -> Vec<Testimony> {
     let this = config.this_node();
     let others = || config.nodes_with(Role::Kafka).filter(|node| node.name != this.name && !new.contains(&node.broker));
-    let mut peers = peers::ask(config, &others().map(|node| node.broker).collect::<BTreeSet<_>>(), PEER_LIMIT).await;
+    let brokers = BTreeSet::from_iter(others().map(|node| node.broker));
+    let mut peers = peers::ask_patiently(config, &brokers, PEER_LIMIT, patience).await;
     let mut all = Vec::new();
     for node in others() {
         let holdings = match peers.remove(&node.broker) {
             Some(Peer::Waiting(holdings)) => holdings,
             // A broker keeps running without a quorum, with the metadata that it had.
             Some(Peer::Running(mut client)) if asks_running => {
-                let Ok(cluster) = client.metadata(None, PEER_LIMIT * 2).await else { continue };
+                let Ok(cluster) = client.metadata(None, patience.deadline.left().max(PEER_LIMIT * 2)).await else {
+                    patience.skip(peers::late(node));
+                    continue;
+                };
                 let is_ours = config.cluster_id().is_none_or(|id| cluster.id.as_deref() == Some(id));
                 Holdings { has_partitions: is_ours && !cluster.topics.is_empty(), ..Holdings::default() }
             }

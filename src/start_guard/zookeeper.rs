@@ -20,6 +20,8 @@ use super::evidence::Assigned;
 use super::image::UNCLEAN_ELECTION;
 use super::start::ClusterView;
 
+const CLOSE_LIMIT: Duration = Duration::from_millis(2500);
+
 /// `/brokers/topics/NAME`.
 #[derive(Deserialize)]
 struct Assignment {
@@ -34,7 +36,7 @@ struct State {
 }
 
 /// The partitions with a replica on this node's broker. `unclean_by_default`: a properties file enables unclean
-/// elections. The error is what the start must assume instead.
+/// elections. `limit` is for the session, and again for the partitions. The error is what the start must assume instead.
 pub(super) async fn own_partitions(
     config: &Config,
     unclean_by_default: bool,
@@ -42,7 +44,7 @@ pub(super) async fn own_partitions(
 ) -> Result<Assigned, ClusterView> {
     let session = ZooKeeperSession::of(config);
     // This read tells a failed login from a server that does not respond.
-    let partitions = match session.registration(config.this_node().broker, limit / 2).await {
+    let partitions = match session.registration(config.this_node().broker, limit).await {
         RegistrationOutcome::NoAccess(error) => Err(ClusterView::Unreadable { error, is_denied: true }),
         RegistrationOutcome::Unreadable(error) => Err(ClusterView::Unreadable { error, is_denied: false }),
         RegistrationOutcome::Absent if session.lacks_chroot() => Ok(Assigned::default()),
@@ -55,12 +57,12 @@ pub(super) async fn own_partitions(
                 }
                 read(client, config, unclean_by_default).await.map(Ok)
             };
-            let partitions = session.ask(limit / 2, read_if_permitted).await;
+            let partitions = session.ask(limit, read_if_permitted).await;
             partitions
                 .unwrap_or_else(|error| Err(ClusterView::Unreadable { error: error.to_string(), is_denied: false }))
         }
     };
-    let _ = tokio::time::timeout(limit / 8, session.close()).await;
+    let _ = tokio::time::timeout(CLOSE_LIMIT, session.close()).await;
     partitions
 }
 

@@ -290,7 +290,7 @@ fn gives_reason(text: &str) -> bool {
 }
 
 fn tests_never_sleep(source: &Source) -> Complaints {
-    // Programs that tests run as child processes may sleep, because that is their purpose.
+    // Programs that tests run as child processes, and the fake of a slow node, may sleep, because that is their purpose.
     // `pause.rs` has the longer intervals of tests with real JVMs, each with its reason.
     if !source.is_test() || source.path.starts_with("tests/support/") || source.path == "tests/kafka/pause.rs" {
         return vec![];

@@ -65,6 +65,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         RecoveryNoRoom { text: text() },
         ProgramsGone { text: text() },
         MetadataOlder { text: text() },
+        MetadataUnread { text: text() },
         InSyncUnread { error: text() },
         Backoff { left: since, cause: ExitCause::Signal(9) },
         StopDeferred { recovering: false },

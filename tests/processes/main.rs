@@ -22,5 +22,7 @@ mod quorums;
 mod release;
 mod run;
 mod setup;
+#[path = "../support/slow_node.rs"]
+mod slow_node;
 mod terminal;
 mod trial;

@@ -10,6 +10,7 @@ mod examination;
 mod findings;
 mod former;
 mod guards;
+mod late_replies;
 mod left;
 mod pending;
 mod settings;

@@ -43,6 +43,7 @@ impl WaitReason {
             | R::BrakeAwaited { .. }
             | R::RecoveryNoRoom { .. }
             | R::MetadataOlder { .. }
+            | R::MetadataUnread { .. }
             | R::Quorum { .. }
             | R::ControllerObserver { .. }
             | R::SeparateQuorums { .. }

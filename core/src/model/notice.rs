@@ -58,6 +58,7 @@ impl EventId {
     pub const STARTS: EventId = EventId(0xb3d384e0_e7284cb9_a4803a95_fd1e8142);
     pub const RUNS: EventId = EventId(0xf831d429_5606495d_9908134c_5ccf20fd);
     pub const STARTS_UNREAD: EventId = EventId(0x0dbcabd4_70f64a26_8f68f0fe_a4821c2a);
+    pub const CHECK_SKIPPED: EventId = EventId(0x47c1e8a2_9d3b4f60_b85a2c17_e6f09d34);
     pub const STARTS_ON_PEERS: EventId = EventId(0x255a79ba_92864773_bee8d3c6_3002359d);
     pub const ZOOKEEPER_SERVES: EventId = EventId(0x8ee74d07_a03943f0_abd758dc_7fdfea83);
     pub const QUORUM_LOST: EventId = EventId(0x33a5527c_17494e01_818be909_84650db5);
@@ -134,6 +135,8 @@ pub enum Notice {
         "kafka-node cannot check whether the broker id is in use: {error}; starting Kafka anyway, which exits if another broker has this id"
     )]
     StartsUnread { error: String },
+    #[error("{role} starts without a check against the loss of data: {why}")]
+    CheckSkipped { role: Role, why: String },
     #[error("{} on this node is not ready; starting Kafka with the quorum of the other nodes", .member.name())]
     StartsOnPeers { member: Role },
     /// `member` is ZooKeeper or the controller.
@@ -329,6 +332,7 @@ impl Notice {
             Notice::Starts { role, .. } => (Info, Some(*role), EventId::STARTS),
             Notice::Spawned { role, .. } => (Info, Some(*role), EventId::RUNS),
             Notice::StartsUnread { .. } => (Warning, KAFKA, EventId::STARTS_UNREAD),
+            Notice::CheckSkipped { role, .. } => (Warning, Some(*role), EventId::CHECK_SKIPPED),
             Notice::StartsOnPeers { .. } => (Warning, KAFKA, EventId::STARTS_ON_PEERS),
             Notice::MemberReady { member, .. } => (Info, Some(*member), EventId::ZOOKEEPER_SERVES),
             Notice::QuorumLost { member } => (Warning, Some(*member), EventId::QUORUM_LOST),

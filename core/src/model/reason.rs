@@ -54,6 +54,9 @@ pub enum WaitReason {
     /// A broker's copy of the metadata has changes that the controllers lack.
     #[error("{text}")]
     MetadataOlder { text: String },
+    /// The broker's disks look whole, but cannot be compared with the cluster yet.
+    #[error("{text}")]
+    MetadataUnread { text: String },
     /// `role` is the quorum member, ZooKeeper or controller, here and in all later variants.
     #[error("{} is starting", .role.name())]
     MemberStarting { role: Role },
@@ -299,6 +302,7 @@ impl WaitReason {
             WaitReason::BrakeAwaited { .. } => "brake-awaited",
             WaitReason::RecoveryNoRoom { .. } => "recovery-no-room",
             WaitReason::MetadataOlder { .. } => "metadata-older",
+            WaitReason::MetadataUnread { .. } => "metadata-unread",
             WaitReason::MemberStarting { role: Role::Controller } => "controller-starting",
             WaitReason::MemberStarting { .. } => "zookeeper-starting",
             WaitReason::MemberSilent { role: Role::Controller, .. } => "controller-silent",

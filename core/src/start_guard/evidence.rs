@@ -13,7 +13,7 @@ use super::copies::{Holdings, LogEnd, PartitionState, Tail};
 use super::marks::{self, Ranks};
 use super::start::{ClusterView, LostReplica, Suspicion};
 
-/// The time for the KRaft metadata if the disks look whole. After it the broker starts unchecked.
+/// The least time for the KRaft metadata if the disks look whole, after a slow reply has used up the rest.
 pub const ROUTINE_LIMIT: Duration = Duration::from_secs(3);
 /// The same if they do not. Before Kafka 3.6, a controller sends its whole log, of up to 100 MB.
 pub const THOROUGH_LIMIT: Duration = Duration::from_secs(20);
@@ -81,6 +81,9 @@ pub struct Survey {
     /// How many replicas were not searched for such records, because the disks or their leaders were too slow.
     #[serde(default)]
     pub unsearched: usize,
+    /// One sentence for each node that may run, but has not replied.
+    #[serde(default)]
+    pub skipped: Vec<String>,
     /// See [`super::start::StartFacts::fresher`].
     #[serde(default)]
     pub fresher: BTreeSet<BrokerId>,
@@ -114,6 +117,7 @@ impl Survey {
             known,
             tails: Vec::new(),
             unsearched: 0,
+            skipped: Vec::new(),
             fresher: BTreeSet::new(),
             lacking: Vec::new(),
         }
@@ -198,7 +202,7 @@ pub trait Sources {
     /// The id in the replica's directory.
     fn topic_id(&self, partition: &PartitionId) -> Option<DirectoryId>;
 
-    /// Finds the leader that the next four functions ask. `limit` is the time for all of them.
+    /// Finds the leader that the next four functions ask. `limit` is the least time for all of them.
     async fn find_leader(&mut self, limit: Duration) -> Result<(), ClusterView>;
     fn is_leader_deserted(&self) -> bool;
     /// Whether the leader lacks a change that the broker's copy proves to be committed.
@@ -212,8 +216,9 @@ pub trait Sources {
     /// Fills in which other replicas run, and where they end.
     async fn ask_other_replicas(&mut self, lost: &mut [&mut LostReplica]);
     async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned;
-    /// Asks all at the same time, and waits about `limit` for them.
-    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison;
+    /// Asks all at the same time, and waits about `limit` for them. With `is_patient`, a leader whose machine runs has
+    /// longer.
+    async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration, is_patient: bool) -> Comparison;
 }
 
 pub async fn survey(sources: &mut impl Sources, own: OwnDisks, known: Known, asks_cluster: bool) -> Survey {
@@ -420,8 +425,9 @@ impl<S: Sources> Surveyor<'_, S> {
                 is_behind |= !state.in_sync.contains(&self.broker);
             }
         }
+        // A replica in sync has no acknowledged record that its leader lacks, so a slow leader need not delay its start.
         let limit = if is_behind { LEADERS_LIMIT } else { PEER_LIMIT };
-        let comparison = self.sources.ask_leaders(&replicas, limit).await;
+        let comparison = self.sources.ask_leaders(&replicas, limit, is_behind).await;
         self.found.tails = comparison.tails;
         // After a stop of all nodes, the metadata names leaders that do not run.
         if is_behind {
@@ -548,7 +554,7 @@ mod tests {
             Returned::default()
         }
 
-        async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration) -> Comparison {
+        async fn ask_leaders(&mut self, replicas: &LastEpochs, limit: Duration, _: bool) -> Comparison {
             let tail = |(partition, _)| Tail { partition, broker: OWN, offsets: 0..9, directory: None };
             let tails = Vec::from_iter(replicas.values().flatten().cloned().map(tail));
             match self.leader_needs <= limit {

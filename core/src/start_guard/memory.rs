@@ -34,6 +34,8 @@ pub struct Permit {
     pub tails: Vec<Tail>,
     /// See [`Survey::unsearched`].
     pub unsearched: usize,
+    /// See [`Survey::skipped`].
+    pub skipped: Vec<String>,
 }
 
 /// Why a broker waits.
@@ -59,6 +61,7 @@ pub struct Memory {
     decide: fn(&StartFacts) -> Start,
     first_check: Option<Moment>,
     unreadable_since: Option<Moment>,
+    unanswered_since: Option<Moment>,
     /// Since when the broker could lead without records.
     held_since: Option<Moment>,
     /// A verdict to wait, and until when it is repeated without a survey.
@@ -76,7 +79,15 @@ impl Default for Memory {
 impl Memory {
     /// The simulation passes flawed decisions, to show that its invariants can fail.
     pub fn deciding_by(decide: fn(&StartFacts) -> Start) -> Memory {
-        Memory { decide, first_check: None, unreadable_since: None, held_since: None, last: None, clearance: None }
+        Memory {
+            decide,
+            first_check: None,
+            unreadable_since: None,
+            unanswered_since: None,
+            held_since: None,
+            last: None,
+            clearance: None,
+        }
     }
 
     /// The last verdict, unless a new survey is due.
@@ -89,6 +100,8 @@ impl Memory {
         // A leader without a majority is as good as none, and for a quorum a suspect broker waits without a limit.
         let is_unreadable = matches!(survey.cluster, ClusterView::Unreadable { .. }) && !survey.is_leader_deserted;
         self.unreadable_since = if is_unreadable { self.unreadable_since.or(Some(begun)) } else { None };
+        let is_unanswered = matches!(survey.cluster, ClusterView::Unreadable { .. } | ClusterView::Leaderless);
+        self.unanswered_since = if is_unanswered { self.unanswered_since.or(Some(begun)) } else { None };
         self.first_check.get_or_insert(begun);
         self.last = None;
         let verdict = self.verdict(candidate, survey, now);
@@ -101,7 +114,7 @@ impl Memory {
                 self.clearance = None;
             }
             Danger::OlderMetadata | Danger::Unkept { .. } => self.clearance = None,
-            Danger::NoQuorum | Danger::Unreadable(_) | Danger::BehindByOwnCopy(_) => {
+            Danger::NoQuorum | Danger::Unreadable(_) | Danger::Unanswered(_) | Danger::BehindByOwnCopy(_) => {
                 if let Some((_, permit)) = self.clearance.as_ref().filter(|(until, _)| now < *until) {
                     return Verdict::Go(permit.clone());
                 }
@@ -150,6 +163,7 @@ impl Memory {
             cluster: survey.cluster,
             is_leader_deserted: survey.is_leader_deserted,
             unreadable_for: elapsed(self.unreadable_since),
+            unanswered_for: elapsed(self.unanswered_since),
             held_for: elapsed(self.held_since),
             waited_for: elapsed(self.first_check),
             was_ahead: survey.known.was_ahead(),
@@ -160,9 +174,12 @@ impl Memory {
         let lost = if let ClusterView::Read(lost) = &facts.cluster { lost.as_slice() } else { &[] };
         let running = lost.iter().flat_map(|replica| replica.running.iter().copied()).collect();
         match (self.decide)(&facts) {
-            Start::Go(aftermath) => {
-                Verdict::Go(Permit { aftermath, tails: survey.tails, unsearched: survey.unsearched })
-            }
+            Start::Go(aftermath) => Verdict::Go(Permit {
+                aftermath,
+                tails: survey.tails,
+                unsearched: survey.unsearched,
+                skipped: survey.skipped,
+            }),
             Start::AfterQuorum => Verdict::AfterQuorum,
             Start::Wait(danger) => Verdict::Wait(Hold { danger, running }),
             Start::OnlyVote(danger) => Verdict::OnlyVote(Hold { danger, running }),
@@ -176,7 +193,9 @@ pub fn forecast(candidate: Candidate, survey: Survey) -> Option<Hold> {
     if survey.disks != Suspicion::Proven && !matches!(survey.cluster, ClusterView::Read(_) | ClusterView::Older) {
         return None;
     }
-    Memory::default().verdict(candidate, survey, Moment::ZERO).reason().cloned()
+    let hold = Memory::default().verdict(candidate, survey, Moment::ZERO).reason().cloned();
+    // That wait ends by itself.
+    hold.filter(|hold| !matches!(hold.danger, Danger::Unanswered(_)))
 }
 
 impl<Reason> Verdict<Reason> {

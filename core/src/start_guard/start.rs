@@ -18,12 +18,14 @@ use crate::model::{BrokerId, PartitionId};
 use super::copies::{LogEnd, PartitionState};
 
 /// How long a broker waits for a replica that may never have been created. An election takes less. A broker that is
-/// behind after a power cut waits as long for the other replicas.
+/// behind after a power cut waits as long for the other replicas, and each check before a start for a slow reply.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// How long a combined JVM whose broker is behind only votes, without a quorum. The other machines may boot much later.
 /// The limit is for a quorum that only kafka-node does not see.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(3600);
+
+const OVERRIDDEN: &str = "the operator has overridden the check";
 
 /// What the node's own disks show, without the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,6 +107,8 @@ pub struct StartFacts {
     pub is_leader_deserted: bool,
     /// How long `cluster` has been unreadable.
     pub unreadable_for: Duration,
+    /// How long there may have been a quorum, but none that could be read. That includes [`ClusterView::Leaderless`].
+    pub unanswered_for: Duration,
     /// How long the broker has been held back because it could lead without records.
     pub held_for: Duration,
     /// The time since the first check for this start.
@@ -139,7 +143,7 @@ pub struct Aftermath {
     /// The broker must register as after an unclean stop, so that the controllers drop it from the eligible leaders.
     /// Waiting for that instead would never end while a partition is below `min.insync.replicas`.
     pub must_resign: bool,
-    /// Why the start could not be checked, although the disks gave a reason to.
+    /// Why the disks were not compared with the cluster, or not with all of it.
     pub unchecked: Option<String>,
 }
 
@@ -149,6 +153,8 @@ pub enum Danger {
     NoQuorum,
     /// Contains the error.
     Unreadable(String),
+    /// The disks look whole, but the metadata may be older than they are, and may be read soon. Contains the error.
+    Unanswered(String),
     OlderMetadata,
     /// Never empty.
     WouldLead(Vec<Endangered>),
@@ -196,8 +202,7 @@ pub fn decide(facts: &StartFacts) -> Start {
         },
         _ if facts.was_ahead => return Start::Wait(Danger::OlderMetadata),
         _ if !is_suspect && is_behind && may_be_read_soon(facts) => Danger::BehindByOwnCopy(facts.fresher.clone()),
-        // The only broker does not wait for a quorum, which may need its JVM.
-        _ if !is_suspect => return Start::Go(Aftermath { gone: facts.lacking.clone(), ..Aftermath::default() }),
+        _ if !is_suspect => return without_metadata(facts),
         ClusterView::NoQuorum | ClusterView::Leaderless => Danger::NoQuorum,
         ClusterView::Unreadable { error, is_denied } => {
             let gives_up = match facts.disks {
@@ -214,9 +219,28 @@ pub fn decide(facts: &StartFacts) -> Start {
         }
     };
     if facts.is_overridden {
-        return unchecked("the operator has overridden the check");
+        return unchecked(OVERRIDDEN);
     }
     hold(facts, danger)
+}
+
+/// Decides for a broker that is not suspect. It could not register while the quorum does not reply, so a short wait for
+/// that costs clients nothing. A combined JVM does not wait for a quorum to form, which may need its vote.
+fn without_metadata(facts: &StartFacts) -> Start {
+    let go = |unchecked| Start::Go(Aftermath { gone: facts.lacking.clone(), unchecked, ..Aftermath::default() });
+    let error = match &facts.cluster {
+        ClusterView::NoQuorum | ClusterView::Older | ClusterView::Read(_) => return go(None),
+        ClusterView::Unreadable { error, is_denied: true } => return go(Some(error.clone())),
+        ClusterView::Unreadable { error, is_denied: false } => error.clone(),
+        ClusterView::Leaderless => "no controller is active".to_owned(),
+    };
+    if facts.is_overridden {
+        go(Some(OVERRIDDEN.to_owned()))
+    } else if facts.unanswered_for >= PATIENCE {
+        go(Some(error))
+    } else {
+        Start::Wait(Danger::Unanswered(error))
+    }
 }
 
 /// Once a JVM runs with its broker, nothing can delay the registration. Without a quorum, the wait costs clients nothing.
@@ -248,7 +272,10 @@ fn with_lost_replicas(facts: &StartFacts, lost: &[LostReplica]) -> Start {
         let partition = replica.state.id.clone();
         let mut fuller = replica.fuller_than(facts.broker);
         if needs_proof {
-            fuller.retain(|other| replica.others.contains_key(&other.0));
+            for silent in fuller.extract_if(.., |other| !replica.others.contains_key(&other.0)) {
+                let (topic, index) = &partition;
+                aftermath.unchecked = Some(format!("broker {silent} has not told what it has of {topic}-{index}"));
+            }
         }
         if !fuller.is_empty() {
             endangered.push(Endangered { partition, relief: replica.relief(facts.broker), fuller });
@@ -328,6 +355,7 @@ mod tests {
             cluster,
             is_leader_deserted: false,
             unreadable_for: Duration::ZERO,
+            unanswered_for: Duration::ZERO,
             held_for: Duration::ZERO,
             waited_for: Duration::ZERO,
             was_ahead: false,
@@ -376,7 +404,20 @@ mod tests {
     fn a_blank_broker_does_not_start_ahead_of_a_quorum_however_long_that_takes() {
         let start = |disks| decide(&StartFacts { unreadable_for: PATIENCE, ..facts(disks, ClusterView::Leaderless) });
         assert_eq!(start(Suspicion::Blank), Start::Wait(Danger::NoQuorum));
-        assert_eq!(start(Suspicion::None), Start::Go(Aftermath::default()));
+    }
+
+    #[test]
+    fn a_broker_with_whole_disks_waits_for_the_metadata_for_a_limited_time_and_tells_if_it_starts_without() {
+        let unreadable = |is_denied| ClusterView::Unreadable { error: "no".to_owned(), is_denied };
+        for (cluster, is_combined) in
+            [(unreadable(false), false), (unreadable(false), true), (ClusterView::Leaderless, false)]
+        {
+            let whole = || StartFacts { is_combined, ..facts(Suspicion::None, cluster.clone()) };
+            assert!(matches!(decide(&whole()), Start::Wait(Danger::Unanswered(_))));
+            assert!(aftermath(decide(&StartFacts { unanswered_for: PATIENCE, ..whole() })).unchecked.is_some());
+            assert!(aftermath(decide(&StartFacts { is_overridden: true, ..whole() })).unchecked.is_some());
+        }
+        assert!(aftermath(decide(&facts(Suspicion::None, unreadable(true)))).unchecked.is_some());
     }
 
     #[test]
@@ -452,8 +493,9 @@ mod tests {
         assert_eq!(decide(&StartFacts { waited_for: QUORUM_PATIENCE, ..early() }), go);
         let unreadable = |is_denied| ClusterView::Unreadable { error: "no".to_owned(), is_denied };
         assert_eq!(decide(&StartFacts { cluster: unreadable(false), ..early() }), votes);
-        assert_eq!(decide(&StartFacts { cluster: unreadable(false), unreadable_for: PATIENCE, ..early() }), go);
-        assert_eq!(decide(&StartFacts { cluster: unreadable(true), ..early() }), go);
+        let late = StartFacts { unreadable_for: PATIENCE, unanswered_for: PATIENCE, ..early() };
+        assert_eq!(decide(&StartFacts { cluster: unreadable(false), ..late }), unchecked("no"));
+        assert_eq!(decide(&StartFacts { cluster: unreadable(true), ..early() }), unchecked("no"));
     }
 
     #[test]
@@ -471,7 +513,6 @@ mod tests {
             let cluster = ClusterView::Unreadable { error: "no".to_owned(), is_denied };
             matches!(decide(&StartFacts { unreadable_for, ..facts(disks, cluster) }), Start::Go(_))
         };
-        assert!(starts(Suspicion::None, false, Duration::ZERO));
         assert!(!starts(Suspicion::Uncreated, false, Duration::ZERO) && starts(Suspicion::Uncreated, false, PATIENCE));
         assert!(!starts(Suspicion::Blank, false, PATIENCE * 1000) && starts(Suspicion::Blank, true, Duration::ZERO));
         assert!(!starts(Suspicion::Proven, true, PATIENCE));

@@ -43,6 +43,7 @@ pub struct Controller {
     idle: Arc<Mutex<Option<Link>>>,
     /// Locked during [`Controller::send_in_turn`].
     turn: Arc<tokio::sync::Mutex<()>>,
+    turn_limit: Duration,
 }
 
 impl Controller {
@@ -55,6 +56,7 @@ impl Controller {
             target: Target::Any,
             idle: Arc::default(),
             turn: Arc::default(),
+            turn_limit: TURN_LIMIT,
         }
     }
 
@@ -85,6 +87,11 @@ impl Controller {
     pub(crate) fn even_expired(&self) -> Controller {
         let target = if self.target == Target::Any { Target::Expired } else { self.target };
         Controller { target, ..self.with_own_connection() }
+    }
+
+    /// The same controller for a caller that waits longer than [`TURN_LIMIT`].
+    pub(crate) fn with_turn_limit(&self, limit: Duration) -> Controller {
+        Controller { turn_limit: limit.max(TURN_LIMIT), ..self.clone() }
     }
 
     /// Unlike a clone, the result does not share the open connection.
@@ -129,7 +136,7 @@ impl Controller {
         let (turn, controller, request) = (Arc::clone(&self.turn).lock_owned().await, self.clone(), request.to_vec());
         let sent = tokio::spawn(async move {
             let _turn = turn;
-            timeout(TURN_LIMIT, controller.send(&request)).await.ok()
+            timeout(controller.turn_limit, controller.send(&request)).await.ok()
         });
         sent.await.ok().flatten().unwrap_or(Err(Failure::NoConnection(NoConnection::Unreachable)))
     }

@@ -53,7 +53,7 @@ pub(super) const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut
 /// off from the others still reports for some seconds that it leads, but it cannot commit anything.
-const LATER_EPOCH: Duration = Duration::from_millis(100);
+pub(crate) const LATER_EPOCH: Duration = Duration::from_millis(100);
 
 /// Asks a controller whether it leads, within `limit` in total.
 pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcome {

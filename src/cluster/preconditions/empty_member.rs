@@ -35,6 +35,7 @@ use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::{quorum_proof, srvr};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, Node};
+use crate::logs::deeds;
 use crate::machine::background::{block_on, spawn, spawn_blocking};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
@@ -46,6 +47,7 @@ use crate::security::file::read_file;
 use crate::security::jaas::{JaasFile, Login};
 use crate::security::node_proof::{NodePasswords, Seal};
 use crate::start_guard::members::{Claim, EmptyStart, start_among};
+use crate::start_guard::patience::Patience;
 use crate::start_guard::stand_in::{Message, StandIn};
 use crate::start_guard::survey::{Inquire, Inquiry};
 use crate::start_guard::witnesses::contradicting;
@@ -85,14 +87,24 @@ impl EmptyMember {
 
     /// Decides for the member `role`, which nothing else blocks. Unless it has to wait, its port is free. Blocks.
     pub(crate) fn admit(&mut self, plan: &Plan, role: Role, format: &Format, inquire: Inquire) -> Admission {
-        let admission = self.decide(plan, role, format, inquire).unwrap_or_else(|it| Admission::Wait(unformatted(it)));
+        let mut patience = Patience::for_start();
+        let admission = self.decide(plan, role, format, inquire, &mut patience);
+        let admission = admission.unwrap_or_else(|it| Admission::Wait(unformatted(it)));
         if !matches!(admission, Admission::Wait(_)) {
+            deeds::skipped_checks(role, &patience.skipped);
             *self = EmptyMember::default();
         }
         admission
     }
 
-    fn decide(&mut self, plan: &Plan, role: Role, format: &Format, inquire: Inquire) -> Result<Admission, String> {
+    fn decide(
+        &mut self,
+        plan: &Plan,
+        role: Role,
+        format: &Format,
+        inquire: Inquire,
+        patience: &mut Patience,
+    ) -> Result<Admission, String> {
         let config = plan.config_of(role);
         let consent = config.paths.runtime_dir.join(START_EMPTY);
         if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
@@ -108,8 +120,8 @@ impl EmptyMember {
             return Ok(Admission::Start);
         }
         let Some(mut own) = own_state(plan, role) else {
-            let left_out = left_out::hold(config, role).map(Admission::Wait);
-            return Ok(match left_out.unwrap_or_else(|| with_data_or_alone(plan, role, inquire)) {
+            let left_out = left_out::hold(config, role, patience).map(Admission::Wait);
+            return Ok(match left_out.unwrap_or_else(|| with_data_or_alone(plan, role, inquire, patience)) {
                 Admission::Wait(_) if fs::remove_file(consent).is_ok() => Admission::Start,
                 admission => admission,
             });
@@ -138,7 +150,7 @@ impl EmptyMember {
         let leave = if has_consent { Leave::Consent } else { Leave::of_directory(config, self.is_new_directory) };
         let mut survey = survey(config, role, own, leave);
         if !has_consent {
-            survey.hear_brokers(plan, role, inquire);
+            survey.hear_brokers(plan, role, inquire, patience);
         }
         let Survey { start, finding, members, .. } = survey;
         if start == EmptyStart::Form {
@@ -172,7 +184,7 @@ fn end_own_lead(config: &Config, role: Role, inquire: Inquire) {
 }
 
 /// Decides for a member that has data, or needs no other one. The only voter makes a quorum of whatever it has.
-fn with_data_or_alone(plan: &Plan, role: Role, inquire: Inquire) -> Admission {
+fn with_data_or_alone(plan: &Plan, role: Role, inquire: Inquire, patience: &mut Patience) -> Admission {
     let config = plan.config_of(role);
     if !keeps_metadata(plan, role) || !config.this_node().votes || voters(config, role).count() != 1 {
         return Admission::Start;
@@ -183,7 +195,7 @@ fn with_data_or_alone(plan: &Plan, role: Role, inquire: Inquire) -> Admission {
         return Admission::Start;
     }
     let with_data = if is_empty { Vec::new() } else { vec![config.this_node().name.clone()] };
-    let nodes = contradicting(plan, &with_data, Vec::new(), inquire);
+    let nodes = contradicting(plan, &with_data, Vec::new(), inquire, patience);
     if !nodes.is_empty() {
         return Admission::Wait(brokers_have_more(config, role, &nodes, is_empty));
     }
@@ -240,9 +252,10 @@ pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Findi
     if let Some(finding) = left_log(&HostRoot::machine(), plan, role) {
         return without_quorum(plan.config_of(role), role, finding);
     }
+    let patience = &mut Patience::for_forecast();
     let Some(own) = own_state(plan, role) else {
-        return left_out::finding(plan.config_of(role), role).or_else(|| {
-            match with_data_or_alone(plan, role, inquire) {
+        return left_out::finding(plan.config_of(role), role, patience).or_else(|| {
+            match with_data_or_alone(plan, role, inquire, patience) {
                 Admission::Wait(finding) => Some(finding),
                 Admission::Start | Admission::NewCluster => None,
             }
@@ -250,7 +263,7 @@ pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Findi
     };
     let config = plan.config_of(role);
     let mut survey = survey(config, role, Member::believed(own), Leave::of_directory(config, is_unformatted(config)));
-    survey.hear_brokers(plan, role, inquire);
+    survey.hear_brokers(plan, role, inquire, patience);
     (survey.start == EmptyStart::Wait).then_some(survey.finding)
 }
 
@@ -350,7 +363,7 @@ impl Survey {
     }
 
     /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
-    fn hear_brokers(&mut self, plan: &Plan, role: Role, inquire: Inquire) {
+    fn hear_brokers(&mut self, plan: &Plan, role: Role, inquire: Inquire, patience: &mut Patience) {
         let config = plan.config_of(role);
         let with_state = |wanted: Voter| {
             let each = voters(config, role).zip(&self.members);
@@ -366,7 +379,7 @@ impl Survey {
             return;
         }
         let new = with_state(Voter::New).map(|node| node.broker).collect();
-        let nodes = contradicting(plan, &with_data, new, inquire);
+        let nodes = contradicting(plan, &with_data, new, inquire, patience);
         if !nodes.is_empty() {
             self.start = EmptyStart::Wait;
             self.finding = brokers_have_more(config, role, &nodes, with_data.is_empty());

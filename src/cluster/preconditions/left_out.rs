@@ -12,16 +12,19 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
+
 use crate::checks::start_facts::controller_log;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::machine::capped;
 use crate::start_guard::copies::LogEnd;
+use crate::start_guard::patience::Patience;
 use crate::start_guard::segments;
 use kafka_node_core::recover::new_epoch::is_left_out;
 
 use crate::checks::{Finding, Guard, START_EMPTY, data_log_dir};
 use crate::client::connection::connector::Connector;
-use crate::client::connection::parallel::in_parallel;
+use crate::client::connection::parallel::without_laggards;
 use crate::client::zookeeper::srvr;
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -36,11 +39,11 @@ const LIMIT: Duration = Duration::from_secs(1);
 type LeftOut = (u64, NodeName);
 
 /// As [`finding`], and remembers it: the new ensemble has one member, and may be down at the next look. Blocks.
-pub(super) fn hold(config: &Config, role: Role) -> Option<Finding> {
+pub(super) fn hold(config: &Config, role: Role, patience: &mut Patience) -> Option<Finding> {
     if role == Role::Controller {
-        return of_controller(config);
+        return of_controller(config, patience);
     }
-    let found = find(config, role)?;
+    let found = find(config, role, patience)?;
     if remembered(config).as_ref() != Some(&found) {
         // Without the file, the server still waits while the other one responds.
         let _ =
@@ -50,15 +53,15 @@ pub(super) fn hold(config: &Config, role: Role) -> Option<Finding> {
 }
 
 /// Blocks.
-pub(super) fn finding(config: &Config, role: Role) -> Option<Finding> {
+pub(super) fn finding(config: &Config, role: Role, patience: &mut Patience) -> Option<Finding> {
     if role == Role::Controller {
-        return of_controller(config);
+        return of_controller(config, patience);
     }
-    find(config, role).map(|(_, node)| describe(config, &node))
+    find(config, role, patience).map(|(_, node)| describe(config, &node))
 }
 
 /// It holds only while a leader responds, so the log is never the last copy.
-fn of_controller(config: &Config) -> Option<Finding> {
+fn of_controller(config: &Config, patience: &mut Patience) -> Option<Finding> {
     if config.this_node().is_combined() {
         return None;
     }
@@ -66,9 +69,12 @@ fn of_controller(config: &Config) -> Option<Finding> {
     let names = fs::read_dir(&log).ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let snapshot = names.filter_map(|name| LogEnd::of_snapshot(&name)).max().filter(|end| end.offset > 0)?;
     let own = snapshot.epoch.max(segments::log_end(&log).ok()?.epoch);
-    let controllers = Controller::all(config);
-    let ask = async move || quorum::leader(&controllers, LIMIT).await.map(|(_, quorum)| quorum.epoch);
-    let serving = block_on(Deadline::after(LIMIT * 2), ask)??;
+    let (controllers, limits) = (Controller::all(config), patience.limits(LIMIT));
+    let ask = async move || quorum::active(&limits.ask_controllers(&controllers).await).map(|quorum| quorum.epoch);
+    let Some(serving) = block_on(Deadline::after(limits.beyond()), ask).flatten() else {
+        note_if_late(patience);
+        return None;
+    };
     is_left_out(own.try_into().ok()?, serving.try_into().ok()?).then(|| {
         let text = "kafka-node recover has begun a new quorum without this controller, whose snapshot may have \
                     metadata that the others lack";
@@ -89,7 +95,7 @@ fn remembered(config: &Config) -> Option<LeftOut> {
     serde_json::from_slice(&capped::read(file(config), capped::SHORT).ok()?).ok()
 }
 
-fn find(config: &Config, role: Role) -> Option<LeftOut> {
+fn find(config: &Config, role: Role, patience: &mut Patience) -> Option<LeftOut> {
     if role != Role::ZooKeeper {
         return None;
     }
@@ -97,15 +103,32 @@ fn find(config: &Config, role: Role) -> Option<LeftOut> {
     if let Some(known) = remembered(config).filter(|(epoch, _)| *epoch == own) {
         return Some(known);
     }
+    let limits = patience.limits(LIMIT);
     let requests = Vec::from_iter(config.other_voters().map(|server| {
         let name = server.name.clone();
         let address = server.at.to_string();
         let connector = Connector::for_zookeeper(config);
-        async move { Some((name, srvr::survey(&connector, &address, LIMIT).await.1? >> 32)) }
+        async move {
+            let reply = limits.await_reply(&address, srvr::survey(&connector, &address, limits.beyond())).await;
+            reply.ok().and_then(|(_, zxid)| Some((name, zxid? >> 32))).ok_or(())
+        }
     }));
-    let epochs = block_on(Deadline::after(LIMIT * 2), async move || in_parallel(requests.into_iter()).await)?;
-    let (node, _) = epochs.into_iter().flatten().flatten().find(|(_, epoch)| is_left_out(own, *epoch))?;
+    // Only a server in a quorum tells its epoch, so after the first one no slow server is awaited.
+    let deadline = Deadline::after(limits.beyond());
+    let ask = async move || without_laggards(JoinSet::from_iter(requests), LIMIT, deadline).await;
+    let epochs = Vec::from_iter(block_on(deadline, ask).into_iter().flatten().flatten());
+    if epochs.is_empty() {
+        note_if_late(patience);
+    }
+    let (node, _) = epochs.into_iter().find(|(_, epoch)| is_left_out(own, *epoch))?;
     Some((own, node))
+}
+
+/// No member has shown a quorum. If the patience is used up, one of them runs and may have one.
+fn note_if_late(patience: &mut Patience) {
+    if patience.deadline.is_over() {
+        patience.skip("another member runs, but has not told in time whether a recovery has left this one out".into());
+    }
 }
 
 fn describe(config: &Config, node: &NodeName) -> Finding {

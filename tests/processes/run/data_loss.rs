@@ -108,7 +108,7 @@ fn a_broker_does_not_start_without_the_directory_that_has_its_only_copy() {
     node.run();
     node.status_with("refusing", |status| waits_for(status, "has the only copy of orders-0"));
     fs::rename(node.path("old/orders-0"), node.path("new/orders-0")).expect("moved");
-    node.status_with("the next step of a start", |status| waits_for(status, "registration-unread"));
+    node.status_with("the next step of a start", |status| waits_for(status, "metadata-unread"));
 }
 
 #[test]

@@ -100,6 +100,7 @@ impl World {
             let is_healthy = is_alone && is_read && is_gone && self.has_settled();
             let has_lost = match danger {
                 Danger::Behind(_) | Danger::BehindByOwnCopy(_) => self.hosts[node].boots > 0,
+                Danger::Unanswered(_) => !is_read,
                 _ => self.may_be_held(node, is_read),
             };
             hold!(no_broker_is_held_unless_a_disk_has_lost_data(node, has_lost, danger));

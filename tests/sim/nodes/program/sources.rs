@@ -231,7 +231,7 @@ impl Sources for Models<'_> {
         }
     }
 
-    async fn ask_leaders(&mut self, _: &LastEpochs, _: Duration) -> Comparison {
+    async fn ask_leaders(&mut self, _: &LastEpochs, _: Duration, _: bool) -> Comparison {
         Comparison::default()
     }
 }

@@ -1,0 +1,91 @@
+//! The checks before a start, beside nodes that accept a connection at once and reply late. The test plays those nodes.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+
+use serde_json::Value;
+
+use super::access::kraft_node;
+use super::data_loss::{NO_QUORUM, member, waits_for, with_data};
+use super::strangers::{always, assert_waits, edit, serve_in};
+use crate::node::{Node, until};
+use crate::quorums::lead_alone;
+use crate::slow_node::late;
+
+const CONFIG: &str = "kafka-node.toml";
+
+/// A supervisor whose broker has partitions. It replies only to a connection without a byte.
+fn stand_in(mut stream: TcpStream) -> io::Result<()> {
+    match stream.read(&mut [0; 4096])? {
+        0 => stream.write_all(b"kafka-node: broker 2 waits\n{\"has_partitions\":true,\"ends\":{}}"),
+        _ => Ok(()),
+    }
+}
+
+/// Answers DescribeQuorum as the leader, and closes the connection at any other request.
+fn lead_without_a_log(stream: TcpStream) -> io::Result<()> {
+    let mut head = [0; 6];
+    stream.peek(&mut head)?;
+    if head[4..] == [0, 55] { lead_alone(stream, 1003) } else { Ok(()) }
+}
+
+fn broker_runs(status: &Value) -> bool {
+    status["services"]["kafka"]["pid"].is_i64()
+}
+
+/// The only broker, whose JVM also has one of three controllers. The others are at 127.0.`net`.2 and 3.
+fn combined_node(net: u8) -> Node {
+    let node = kraft_node(1, "['kafka', 'controller']", "combined = true");
+    edit(&node, CONFIG, "127.0.34.", &format!("127.0.{net}."));
+    fs::write(node.path("run/start-empty"), "").expect("written");
+    node
+}
+
+fn await_record_of_a_skipped_check(node: &Node, why: &str) {
+    let tells = |text: &str| text.lines().any(|line| line.contains("without a check") && line.contains(why));
+    let is_recorded = || (tells(&node.log()) && tells(&node.cli(&["history"]).0)).then_some(());
+    until("a record in the log and in the history", is_recorded, || node.log());
+}
+
+#[test]
+fn a_broker_waits_for_a_late_controller_and_a_start_without_its_metadata_is_recorded() {
+    serve_in(24, 3, 9093, late(lead_without_a_log));
+    let mut node = combined_node(24);
+    node.run();
+    let status = node.status_with("a decision", |status| broker_runs(status) || waits_for(status, "metadata-unread"));
+    assert!(!broker_runs(&status), "{status:#}");
+    fs::write(node.path("run/ignore-replicas-lost"), "").expect("written");
+    node.status_with("started", broker_runs);
+    await_record_of_a_skipped_check(&node, "the operator has overridden");
+}
+
+#[test]
+fn a_cold_start_waits_for_no_controller_that_is_down() {
+    let mut node = combined_node(25);
+    node.run();
+    node.status_with("started", broker_runs);
+    assert!(!node.log().contains("metadata-unread"), "{}", node.log());
+}
+
+#[test]
+fn the_only_member_waits_for_a_late_broker_that_has_partitions() {
+    let mut node = Node::new(1, NO_QUORUM);
+    let broker = "[[node]]\nname = 'n2'\naddress = '127.0.34.2'\nid = 2\nroles = ['kafka']\n";
+    edit(&node, CONFIG, "[kafka]\n", &format!("{broker}[kafka]\nadvertised = 'address'\n"));
+    edit(&node, CONFIG, "127.0.34.", "127.0.26.");
+    serve_in(26, 2, 9092, late(stand_in));
+    node.run();
+    assert_waits(&node, "the broker on n2 has some");
+}
+
+#[test]
+fn a_server_that_a_recovery_has_left_out_waits_for_the_late_reply_of_the_new_ensemble() {
+    let mut node = with_data(member(1, [1, 2, 3], NO_QUORUM));
+    edit(&node, CONFIG, "127.0.34.", "127.0.27.");
+    fs::write(node.path("data/version-2/currentEpoch"), "3").expect("written");
+    const RECOVERED: &[u8] = b"Zookeeper version: 3.5.8\nZxid: 0x7000000000000001\nMode: standalone\n";
+    serve_in(27, 2, 2181, late(|stream| always(RECOVERED)(stream)));
+    node.run();
+    assert_waits(&node, "has begun a new ensemble on n2");
+}

@@ -1,0 +1,20 @@
+//! A fake server that accepts a connection at once, and replies late.
+
+use std::io;
+use std::net::TcpStream;
+use std::thread;
+use std::time::Duration;
+
+/// Longer than a check before a start waits for a machine that is down.
+const DELAY: Duration = Duration::from_secs(3);
+
+/// Each connection has a thread, so that the delays do not add up.
+pub fn late(handle: fn(TcpStream) -> io::Result<()>) -> impl Fn(TcpStream) -> io::Result<()> {
+    move |stream| {
+        let reply = move || {
+            thread::sleep(DELAY);
+            handle(stream)
+        };
+        thread::Builder::new().spawn(reply).map(drop)
+    }
+}
