@@ -36,9 +36,8 @@ impl Planner<'_> {
         if new.is_empty() || self.staying_brokers().count() < REPLICAS {
             return None;
         }
-        let short = layout.partitions.iter().filter(|it| it.replicas.len() < REPLICAS).map(|it| it.topic.as_str());
         let (lowered, mut left): (BTreeSet<&str>, BTreeSet<&str>) =
-            BTreeSet::from_iter(short).into_iter().partition(|topic| self.was_lowered(topic));
+            short_topics(layout).into_iter().partition(|topic| self.was_lowered(topic));
         let mut raised = BTreeSet::new();
         for topic in lowered {
             let unplaced = placement::plan(layout, &self.goal_of_raise(layout, &[topic].into())?).unplaced;
@@ -61,6 +60,14 @@ impl Planner<'_> {
         let topics = Vec::from_iter(raised).join(", ");
         let reason = format!("these topics were created for fewer brokers, and must outlast a dead machine: {topics}");
         Some((Stage::Move { goal }, reason))
+    }
+
+    /// For a change that fills no broker, because the third one stays empty or has replicas already.
+    pub(super) fn note_lowered_topics(&mut self, layout: &Layout) {
+        let short = short_topics(layout);
+        if self.staying_brokers().count() >= REPLICAS && short.iter().any(|topic| self.was_lowered(topic)) {
+            self.note_what_is_left(layout, short);
+        }
     }
 
     fn goal_of_raise(&self, layout: &Layout, topics: &BTreeSet<&str>) -> Option<Goal> {
@@ -113,4 +120,9 @@ impl Planner<'_> {
     fn staying_brokers(&self) -> impl Iterator<Item = &Node> {
         self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves)
     }
+}
+
+/// The topics that have a partition with fewer than three replicas.
+fn short_topics(layout: &Layout) -> BTreeSet<&str> {
+    layout.partitions.iter().filter(|it| it.replicas.len() < REPLICAS).map(|it| it.topic.as_str()).collect()
 }

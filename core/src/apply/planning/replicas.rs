@@ -45,6 +45,9 @@ impl Planner<'_> {
         let holders = Holders(layout.ok().map(of_layout));
         let goal = self.goal(request, &holders);
         self.check_unlisted_brokers(&holders);
+        if let (Ok(layout), []) = (layout, goal.fill.as_slice()) {
+            self.note_lowered_topics(layout);
+        }
 
         // A node that has left stays in the goal, or the moves would wait for its broker. That alone moves nothing.
         let drains = |node: &Node| self.is_leaving(node) || (node.leaves && holders.has(node.broker));

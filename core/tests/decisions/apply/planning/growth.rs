@@ -103,6 +103,13 @@ fn the_plan_for_a_third_broker_says_what_is_left_to_the_operator() {
 }
 
 #[test]
+fn a_plan_that_fills_no_broker_names_the_internal_topics_that_still_have_one_replica() {
+    let notes = grown(DYNAMIC, &[1, 2, 3], &[OFFSETS]).notes();
+    assert!(notes.contains("fewer than 3 replicas: __consumer_offsets"), "{notes}");
+    assert_eq!(grown(DYNAMIC, &[1, 2, 3], &[]).notes(), "", "the operator has chosen the factor of his topics");
+}
+
+#[test]
 fn the_examples_are_as_safe_as_the_file_that_init_writes() {
     let safety = |text: &str| {
         let config = read("kafkanode1", text);
