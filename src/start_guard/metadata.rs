@@ -108,7 +108,9 @@ impl Quorum {
         limit: Duration,
     ) -> Result<Quorum, ClusterView> {
         let controllers = Controller::all(config);
-        let outcomes = patience.limits(connection).ask_controllers(&controllers).await;
+        let this = config.this_node();
+        let waiting = this.is_combined().then_some(this.controller);
+        let outcomes = patience.limits(connection).ask_controllers(&controllers, waiting).await;
         let found = quorum::active(&outcomes).and_then(|seen| {
             let (id, _) = outcomes.iter().find(|(_, it)| matches!(it, ControllerOutcome::Leads(it) if it == seen))?;
             Some((controllers.iter().find(|it| it.id == *id)?, seen.clone()))
@@ -120,7 +122,7 @@ impl Quorum {
             });
             return Err(match denial {
                 Some(error) => ClusterView::Unreadable { error, is_denied: true },
-                None if config.this_node().is_combined() => {
+                None if this.is_combined() => {
                     let may_run = outcomes.iter().filter(|(_, it)| !matches!(it, ControllerOutcome::Refused));
                     if may_run.count() * 2 > outcomes.len() {
                         let why = "the other controllers may have a quorum, but no active one has replied";

@@ -20,6 +20,15 @@ pub(crate) const IN_FORECAST: Duration = Duration::from_secs(10);
 /// A controller that does not lead is asked again after this time, while another one has not replied.
 const ELECTION_PAUSE: Duration = Duration::from_millis(500);
 
+/// What is left for a slow member once the others have no quorum, and would have one with the vote of this node. Each
+/// further second is an outage, and a leader that is as slow as this has lost its followers.
+pub(crate) const WHILE_VOTE_IS_NEEDED: Duration = Duration::from_secs(4);
+
+/// Whether this node's vote would make a majority of all `members`, with the others that have `replied` without a leader.
+pub(crate) fn completes_majority(replied: usize, members: usize) -> bool {
+    (replied + 1) * 2 > members
+}
+
 /// The time that all slow replies of one check share, and what the check has done without.
 pub(crate) struct Patience {
     pub deadline: Deadline,
@@ -91,8 +100,13 @@ impl Limits {
     }
 
     /// Asks the `controllers` until one of them leads, or each has replied or run out of time. Returns their ids with
-    /// their replies. A slow one may be a former leader, so the others are asked again meanwhile.
-    pub(crate) async fn ask_controllers(self, controllers: &[Controller]) -> Vec<(i32, ControllerOutcome)> {
+    /// their replies. A slow one may be a former leader, so the others are asked again meanwhile. `waiting` is the id of a
+    /// controller whose start waits for the result.
+    pub(crate) async fn ask_controllers(
+        self,
+        controllers: &[Controller],
+        waiting: Option<i32>,
+    ) -> Vec<(i32, ControllerOutcome)> {
         let ask = |controller: Controller, pause| async move {
             sleep(pause).await;
             let reply = self.await_reply(&controller.address, quorum::probe(&controller, self.beyond())).await;
@@ -115,6 +129,11 @@ impl Limits {
                 ControllerOutcome::NoAccess(_) | ControllerOutcome::TimedOut | ControllerOutcome::Invalid(_) => {}
             }
             outcomes.insert(id, outcome);
+            let is_down = waiting.is_some_and(|own| matches!(outcomes.get(&own), Some(ControllerOutcome::Refused)));
+            let following = outcomes.values().filter(|it| matches!(it, ControllerOutcome::Follows)).count();
+            if is_down && completes_majority(following, controllers.len()) {
+                until = until.min(Deadline::after(WHILE_VOTE_IS_NEEDED));
+            }
         }
         controllers.iter().map(|it| (it.id, outcomes.remove(&it.id).unwrap_or(ControllerOutcome::TimedOut))).collect()
     }

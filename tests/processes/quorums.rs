@@ -7,14 +7,25 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 /// Replies to each request as to DescribeQuorum v1: the controller `id` leads, and is the only voter.
-pub fn lead_alone(mut stream: TcpStream, id: i32) -> io::Result<()> {
+pub fn lead_alone(stream: TcpStream, id: i32) -> io::Result<()> {
+    describe_quorum(stream, id, 0)
+}
+
+/// The same for a controller that does not lead.
+pub fn follow(stream: TcpStream) -> io::Result<()> {
+    const NOT_LEADER_OR_FOLLOWER: u8 = 6;
+    describe_quorum(stream, -1, NOT_LEADER_OR_FOLLOWER)
+}
+
+fn describe_quorum(mut stream: TcpStream, id: i32, error: u8) -> io::Result<()> {
     loop {
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
         let mut request = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut request)?;
         // Index and error, leader, epoch, high watermark; then the voter with its offset and two times.
-        let partition = [&[0; 6][..], &id.to_be_bytes(), &1_i32.to_be_bytes(), &17_i64.to_be_bytes()].concat();
+        let partition =
+            [&[0, 0, 0, 0, 0, error][..], &id.to_be_bytes(), &1_i32.to_be_bytes(), &17_i64.to_be_bytes()].concat();
         let voter = [&id.to_be_bytes()[..], &[17_i64, 5, 5].map(i64::to_be_bytes).concat()].concat();
         let reply =
             [&request[4..8], b"\0\0\0\x02\x13__cluster_metadata\x02", &partition, &[2], &voter, &[0, 1, 0, 0, 0]]

@@ -17,7 +17,7 @@ use super::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WaitReason {
-    #[error("kafka-node is checking this machine before the start")]
+    #[error("kafka-node is checking this machine and asking the other nodes before the start")]
     Preflight,
     #[error(
         "the node's address {address} does not resolve, or this machine does not have it yet; check DNS, /etc/hosts and the network interface, or see kafka-node check"

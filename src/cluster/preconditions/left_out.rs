@@ -10,27 +10,27 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
+use tokio::time::timeout_at;
 
 use crate::checks::start_facts::controller_log;
-use crate::client::kafka::quorum::{self, Controller};
+use crate::client::kafka::quorum::{self, Controller, ControllerOutcome};
 use crate::machine::capped;
 use crate::start_guard::copies::LogEnd;
-use crate::start_guard::patience::Patience;
+use crate::start_guard::patience::{Patience, WHILE_VOTE_IS_NEEDED, completes_majority};
 use crate::start_guard::segments;
 use kafka_node_core::recover::new_epoch::is_left_out;
 
 use crate::checks::{Finding, Guard, START_EMPTY, data_log_dir};
 use crate::client::connection::connector::Connector;
-use crate::client::connection::parallel::without_laggards;
 use crate::client::zookeeper::srvr;
 use crate::config::Config;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
-use crate::model::{NodeName, Role};
+use crate::model::{NodeName, QuorumAnswer, Role};
 
 /// Each start waits this long for a machine that is down.
 const LIMIT: Duration = Duration::from_secs(1);
@@ -70,9 +70,13 @@ fn of_controller(config: &Config, patience: &mut Patience) -> Option<Finding> {
     let snapshot = names.filter_map(|name| LogEnd::of_snapshot(&name)).max().filter(|end| end.offset > 0)?;
     let own = snapshot.epoch.max(segments::log_end(&log).ok()?.epoch);
     let (controllers, limits) = (Controller::all(config), patience.limits(LIMIT));
-    let ask = async move || quorum::active(&limits.ask_controllers(&controllers).await).map(|quorum| quorum.epoch);
-    let Some(serving) = block_on(Deadline::after(limits.beyond()), ask).flatten() else {
-        note_if_late(patience);
+    let (id, begun) = (config.this_node().controller, Instant::now());
+    let ask = async move || limits.ask_controllers(&controllers, Some(id)).await;
+    let outcomes = block_on(Deadline::after(limits.beyond()), ask)?;
+    let Some(serving) = quorum::active(&outcomes).map(|quorum| quorum.epoch) else {
+        if outcomes.iter().any(|(_, outcome)| matches!(outcome, ControllerOutcome::TimedOut)) {
+            note_if_late(begun, patience);
+        }
         return None;
     };
     is_left_out(own.try_into().ok()?, serving.try_into().ok()?).then(|| {
@@ -103,30 +107,51 @@ fn find(config: &Config, role: Role, patience: &mut Patience) -> Option<LeftOut>
     if let Some(known) = remembered(config).filter(|(epoch, _)| *epoch == own) {
         return Some(known);
     }
-    let limits = patience.limits(LIMIT);
+    let (limits, begun) = (patience.limits(LIMIT), Instant::now());
     let requests = Vec::from_iter(config.other_voters().map(|server| {
         let name = server.name.clone();
         let address = server.at.to_string();
         let connector = Connector::for_zookeeper(config);
         async move {
             let reply = limits.await_reply(&address, srvr::survey(&connector, &address, limits.beyond())).await;
-            reply.ok().and_then(|(_, zxid)| Some((name, zxid? >> 32))).ok_or(())
+            reply.ok().map(|(answer, zxid)| Reply { node: name, answer, epoch: zxid.map(|zxid| zxid >> 32) })
         }
     }));
-    // Only a server in a quorum tells its epoch, so after the first one no slow server is awaited.
-    let deadline = Deadline::after(limits.beyond());
-    let ask = async move || without_laggards(JoinSet::from_iter(requests), LIMIT, deadline).await;
-    let epochs = Vec::from_iter(block_on(deadline, ask).into_iter().flatten().flatten());
-    if epochs.is_empty() {
-        note_if_late(patience);
+    let (others, deadline) = (requests.len(), Deadline::after(limits.beyond()));
+    let replies = block_on(deadline, async move || collect(JoinSet::from_iter(requests), deadline).await)?;
+    if replies.len() < others && replies.iter().all(|reply| reply.epoch.is_none()) {
+        note_if_late(begun, patience);
     }
-    let (node, _) = epochs.into_iter().find(|(_, epoch)| is_left_out(own, *epoch))?;
-    Some((own, node))
+    let reply = replies.into_iter().find(|reply| reply.epoch.is_some_and(|epoch| is_left_out(own, epoch)))?;
+    Some((own, reply.node))
 }
 
-/// No member has shown a quorum. If the patience is used up, one of them runs and may have one.
-fn note_if_late(patience: &mut Patience) {
-    if patience.deadline.is_over() {
+/// What another ZooKeeper server has said.
+struct Reply {
+    node: NodeName,
+    answer: QuorumAnswer,
+    /// Only a server in a quorum tells it.
+    epoch: Option<u64>,
+}
+
+/// Awaits the other servers, but no slow one once there is a quorum, or one would form with this server.
+async fn collect(mut requests: JoinSet<Option<Reply>>, mut until: Deadline) -> Vec<Reply> {
+    let (members, mut replies) = (requests.len() + 1, Vec::new());
+    while let Ok(Some(result)) = timeout_at(until.into(), requests.join_next()).await {
+        replies.extend(result.ok().flatten());
+        let electing = replies.iter().filter(|reply| reply.answer == QuorumAnswer::NotServing).count();
+        if replies.iter().any(|reply| reply.epoch.is_some()) {
+            until = until.min(Deadline::after(LIMIT));
+        } else if completes_majority(electing, members) {
+            until = until.min(Deadline::after(WHILE_VOTE_IS_NEEDED));
+        }
+    }
+    replies
+}
+
+/// No member has shown a quorum, and one has not replied. Only a machine that runs was awaited for long.
+fn note_if_late(begun: Instant, patience: &mut Patience) {
+    if begun.elapsed() >= WHILE_VOTE_IS_NEEDED {
         patience.skip("another member runs, but has not told in time whether a recovery has left this one out".into());
     }
 }

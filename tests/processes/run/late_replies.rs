@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -10,10 +11,12 @@ use super::access::kraft_node;
 use super::data_loss::{NO_QUORUM, member, waits_for, with_data};
 use super::strangers::{always, assert_waits, edit, serve_in};
 use crate::node::{Node, until};
-use crate::quorums::lead_alone;
-use crate::slow_node::late;
+use crate::quorums::{follow, lead_alone};
+use crate::slow_node::{after, late};
 
 const CONFIG: &str = "kafka-node.toml";
+/// Less than the time for a slow reply, and much more than a member waits whose vote the others need.
+const FROZEN: Duration = Duration::from_secs(20);
 
 /// A supervisor whose broker has partitions. It replies only to a connection without a byte.
 fn stand_in(mut stream: TcpStream) -> io::Result<()> {
@@ -66,6 +69,29 @@ fn a_cold_start_waits_for_no_controller_that_is_down() {
     node.run();
     node.status_with("started", broker_runs);
     assert!(!node.log().contains("metadata-unread"), "{}", node.log());
+}
+
+#[test]
+fn a_frozen_controller_does_not_keep_out_the_vote_that_the_third_one_needs() {
+    serve_in(28, 2, 9093, after(Duration::ZERO, follow));
+    serve_in(28, 3, 9093, after(FROZEN, lead_without_a_log));
+    let mut node = combined_node(28);
+    node.run();
+    let status = node.status_with("a decision", |status| broker_runs(status) || waits_for(status, "metadata-unread"));
+    assert!(broker_runs(&status), "{status:#}");
+    await_record_of_a_skipped_check(&node, "no active one has replied");
+}
+
+#[test]
+fn a_frozen_server_does_not_keep_out_the_vote_that_the_third_one_needs() {
+    let mut node = with_data(member(1, [1, 2, 3], NO_QUORUM));
+    edit(&node, CONFIG, "127.0.34.", "127.0.29.");
+    fs::write(node.path("data/version-2/currentEpoch"), "3").expect("written");
+    const LEADER: &[u8] = b"Zookeeper version: 3.5.8\nZxid: 0x300000001\nMode: leader\n";
+    serve_in(29, 2, 2181, always(b"This ZooKeeper instance is not currently serving requests\n"));
+    serve_in(29, 3, 2181, after(FROZEN, |stream| always(LEADER)(stream)));
+    node.run();
+    await_record_of_a_skipped_check(&node, "has not told in time");
 }
 
 #[test]
