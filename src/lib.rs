@@ -40,6 +40,7 @@ mod stored_tests;
 pub mod takeover;
 pub(crate) mod trial;
 pub mod upgrade;
+pub(crate) mod verify;
 pub mod workflow;
 pub(crate) mod write_back;
 

@@ -45,6 +45,7 @@ const FOLDERS: &[&str] = &[
     "apply",
     "recover",
     "diagnosis",
+    "verify",
     "setup",
     "takeover",
     "trial",

@@ -8,6 +8,8 @@
 //!
 //! Effects: creates, writes, reads and deletes that topic; the clock; reads `/dev/urandom` for its name.
 
+#![allow(clippy::disallowed_types)] // effects, for the reason above
+
 use std::fs::File;
 use std::io::Read;
 use std::time::Duration;

@@ -2,19 +2,19 @@
 //! topic (`topic`), which is always deleted at the end. No other topic is written to, except by the `coordinators` of
 //! groups. A secured cluster must also be `closed`. With `--partition` it only reads the `copies` of that.
 //!
-//! Effects: reads `/proc`, queries ZooKeeper and the brokers; signals and the clock.
+//! Effects: reads `/proc`, queries ZooKeeper and the brokers; the clock.
 
 mod closed;
 mod coordinators;
 mod copies;
 mod topic;
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::path::Path;
+use std::pin::Pin;
 use std::time::Duration;
 
 use serde::Serialize;
-use serde_json::json;
 use tokio::time::{sleep_until, timeout};
 
 use crate::client::connection::connector::Connector;
@@ -26,26 +26,8 @@ use crate::cluster::store::Store;
 use crate::config::{ClusterKind, Config, Node};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::processes::{HIDDEN_PROCESSES, hides_jvm, running};
-use crate::model::{BrokerId, Code, PartitionId, Priority, Role, Shortage, systemd_span};
+use crate::model::{BrokerId, Code, PartitionId, Role, Shortage};
 use crate::report::{ask, status};
-
-use super::Exit;
-use super::common::{block_on, print, print_or_log, signalled};
-use super::display::colour::Colours;
-
-/// Arguments of `kafka-node verify`.
-#[derive(Clone, Debug, clap::Args)]
-pub(super) struct VerifyArgs {
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-    /// Time limit; deleting the topic may take 15 s more
-    #[arg(long, default_value = "60s", value_name = "TIME", value_parser = limit)]
-    timeout: Duration,
-    /// Only read every replica of this partition, and say which are damaged
-    #[arg(long, value_name = "TOPIC-N", value_parser = copies::partition)]
-    partition: Option<PartitionId>,
-}
 
 /// Timeout of one request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
@@ -66,7 +48,7 @@ const JVMS: [(Role, &str, &str, &str); 3] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Outcome {
+pub(crate) enum Outcome {
     Ok,
     /// What the checks cannot show in this cluster; the text has the reason.
     Note,
@@ -75,19 +57,33 @@ enum Outcome {
 
 /// The result of one check, as `--json` prints it. Fields may be added, but never renamed.
 #[derive(Clone, Debug, Serialize)]
-struct Check {
+pub(crate) struct Check {
     /// Stable code for scripts.
     #[serde(rename = "check")]
-    code: &'static str,
-    outcome: Outcome,
+    pub code: &'static str,
+    pub outcome: Outcome,
     /// What was checked, and the reason if it failed.
-    text: String,
+    pub text: String,
+}
+
+pub(crate) struct Report {
+    pub checks: Vec<Check>,
+    /// At least one server has responded.
+    pub answered: bool,
+}
+
+/// The person who runs the command.
+pub(crate) trait Operator {
+    /// Shows a check as soon as it has its result.
+    fn show(&self, check: &Check);
+    /// Waits for a signal, and returns its name. After the first call, a signal must no longer kill this process, so that
+    /// the topic is deleted.
+    fn signalled(&self) -> Pin<Box<dyn Future<Output = &'static str>>>;
 }
 
 struct Verifier<'a> {
     config: &'a Config,
-    /// Print only at the end.
-    json: bool,
+    operator: &'a dyn Operator,
     checks: Vec<Check>,
     brokers: Vec<Broker>,
     deadline: Deadline,
@@ -106,7 +102,13 @@ struct Broker {
     answers: bool,
 }
 
-pub(super) fn verify(config: &Config, args: &VerifyArgs) -> Exit {
+/// Runs all checks, or only those of a `partition`. Deleting the topic may take longer than `limit`.
+pub(crate) async fn verify(
+    config: &Config,
+    limit: Duration,
+    partition: Option<&PartitionId>,
+    operator: &dyn Operator,
+) -> Report {
     let connector = Connector::of(config);
     let broker = |node: &Node| {
         Some(Broker {
@@ -116,58 +118,28 @@ pub(super) fn verify(config: &Config, args: &VerifyArgs) -> Exit {
             answers: false,
         })
     };
-    block_on(async {
-        let config = &without_left(config).await;
-        let mut verifier = Verifier {
-            config,
-            json: args.json,
-            checks: Vec::new(),
-            brokers: config.nodes.iter().filter_map(broker).collect(),
-            deadline: Deadline::after(args.timeout),
-            answered: false,
-            topic: None,
-            stage: "finding the JVMs",
-        };
-        verifier.run(args.timeout, args.partition.as_ref()).await;
-        let (passed, summary) = summary(&verifier.checks);
-        let exit = match (passed, verifier.answered) {
-            (true, _) => Exit::Yes,
-            (false, true) => Exit::No,
-            (false, false) => Exit::Unavailable,
-        };
-        match args.json {
-            true => drop(print(&as_json(&verifier.checks, exit))),
-            false => print_or_log(priority(passed), &summary),
-        }
-        exit
-    })
+    let config = &without_left(config).await;
+    let mut verifier = Verifier {
+        config,
+        operator,
+        checks: Vec::new(),
+        brokers: config.nodes.iter().filter_map(broker).collect(),
+        deadline: Deadline::after(limit),
+        answered: false,
+        topic: None,
+        stage: "finding the JVMs",
+    };
+    verifier.run(limit, partition).await;
+    Report { checks: verifier.checks, answered: verifier.answered }
 }
 
-/// Whether the checks have passed, and the last line of the output.
-fn summary(checks: &[Check]) -> (bool, String) {
-    let count = |outcome| checks.iter().filter(|check| check.outcome == outcome).count();
-    match (count(Outcome::Ok), count(Outcome::Failed)) {
-        (passed, 0) => (!checks.is_empty(), format!("all {passed} checks passed")),
-        (passed, failed) => (false, format!("{failed} of {} checks failed", passed + failed)),
+impl Report {
+    pub fn count(&self, outcome: Outcome) -> usize {
+        self.checks.iter().filter(|check| check.outcome == outcome).count()
     }
-}
 
-fn as_json(checks: &[Check], exit: Exit) -> String {
-    json!({"ok": summary(checks).0, "exit": exit.code(), "checks": checks}).to_string()
-}
-
-fn priority(passed: bool) -> Priority {
-    if passed { Priority::Info } else { Priority::Error }
-}
-
-impl Display for Check {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = match self.outcome {
-            Outcome::Ok => "ok  ",
-            Outcome::Note => "note",
-            Outcome::Failed => "FAIL",
-        };
-        write!(f, "{word} {}", self.text)
+    pub fn has_passed(&self) -> bool {
+        !self.checks.is_empty() && self.count(Outcome::Failed) == 0
     }
 }
 
@@ -175,10 +147,11 @@ impl Verifier<'_> {
     /// Runs the checks until the time limit or a signal, and deletes the topic in any case.
     async fn run(&mut self, limit: Duration, partition: Option<&PartitionId>) {
         let deadline = self.deadline;
+        let operator = self.operator;
         let interruption = tokio::select! {
             () = self.run_checks(partition) => None,
             () = sleep_until(deadline.into()) => Some(format!("the time limit of {} s has passed", limit.as_secs_f64())),
-            name = signalled() => Some(format!("interrupted by {name}")),
+            name = operator.signalled() => Some(format!("interrupted by {name}")),
         };
         let is_complete = interruption.is_none();
         if let Some(why) = interruption {
@@ -188,7 +161,7 @@ impl Verifier<'_> {
         self.deadline = Deadline::after(CLEANUP_LIMIT);
         tokio::select! {
             () = self.remove_topic() => {}
-            name = signalled() => {
+            name = operator.signalled() => {
                 if let Some(topic) = self.topic.take() {
                     let why = format!("interrupted by {name}; delete the topic with kafka-topics.sh");
                     self.check("removed", &format!("topic {topic} deleted"), Err::<(), _>(why));
@@ -373,11 +346,7 @@ impl Verifier<'_> {
     }
 
     fn add(&mut self, check: Check) {
-        if !self.json {
-            // Continue even if stdout is closed, to delete the topic.
-            let line = Colours::of_stdout().state(&check.to_string());
-            print_or_log(priority(check.outcome != Outcome::Failed), &line);
-        }
+        self.operator.show(&check);
         self.checks.push(check);
     }
 
@@ -419,13 +388,6 @@ fn ids(ids: &[BrokerId]) -> String {
     ids.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Parses a duration in systemd's format: `60s`, `2m`, `500ms`.
-fn limit(text: &str) -> Result<Duration, &'static str> {
-    let limit = systemd_span(text).filter(|limit| *limit < Duration::MAX);
-    let limit = limit.ok_or("expected a number and ms, s or m, e.g. 60s")?;
-    if limit.is_zero() { Err("expected more than 0") } else { Ok(limit) }
-}
-
 /// The JVMs that run `class` with this `file` of `runtime_dir`. A user who cannot see them asks the supervisor.
 fn jvm_pids(runtime_dir: &Path, role: Role, class: &str, file: &str) -> Result<Vec<i32>, String> {
     let (proc, properties) = (Path::new("/proc"), runtime_dir.join(file));
@@ -434,31 +396,4 @@ fn jvm_pids(runtime_dir: &Path, role: Role, class: &str, file: &str) -> Result<V
     }
     let report = ask::status(runtime_dir).map_err(|error| format!("{error}; {HIDDEN_PROCESSES}"))?;
     Ok(status::jvms(&report).into_iter().filter(|(its, _)| *its == role).map(|(_, pid)| pid).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_and_json_have_the_same_results() {
-        let check = |outcome, text: &str| Check { code: "answers", outcome, text: text.into() };
-        let checks = [check(Outcome::Ok, "a responds"), check(Outcome::Failed, "b responds: no")];
-        assert_eq!(checks.each_ref().map(Check::to_string), ["ok   a responds", "FAIL b responds: no"]);
-        assert_eq!(summary(&checks), (false, "1 of 2 checks failed".to_owned()));
-        assert_eq!(summary(&checks[..1]), (true, "all 1 checks passed".to_owned()));
-        assert!(!summary(&[]).0, "a report without checks is not ok");
-        let json = r#"{"checks":[{"check":"answers","outcome":"ok","text":"a responds"},{"check":"answers","outcome":"failed","text":"b responds: no"}],"exit":1,"ok":false}"#;
-        assert_eq!(as_json(&checks, Exit::No), json);
-    }
-
-    #[test]
-    fn a_limit_is_a_number_and_a_unit() {
-        for (text, expected) in [("60s", 60_000), ("2m", 120_000), ("500ms", 500)] {
-            assert_eq!(limit(text), Ok(Duration::from_millis(expected)));
-        }
-        for wrong in ["", "s", "0s", "-1s", "infinity", "99999999999999999999s", "１s"] {
-            assert!(limit(wrong).is_err(), "{wrong}");
-        }
-    }
 }

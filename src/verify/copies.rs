@@ -8,12 +8,6 @@ use crate::model::PartitionId;
 
 use super::Verifier;
 
-/// Parses `TOPIC-NUMBER`.
-pub(super) fn partition(text: &str) -> Result<PartitionId, &'static str> {
-    let parsed = text.rsplit_once('-').and_then(|(topic, index)| Some((topic.to_owned(), index.parse().ok()?)));
-    parsed.filter(|(topic, _)| !topic.is_empty()).ok_or("expected a topic and a number, e.g. orders-0")
-}
-
 impl Verifier<'_> {
     pub(super) async fn copies(&mut self, of: &PartitionId) {
         for at in 0..self.brokers.len() {
