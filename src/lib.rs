@@ -14,6 +14,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable))]
 
 pub mod apply;
+pub(crate) mod cert;
 pub mod checks;
 pub mod cli;
 pub mod client;

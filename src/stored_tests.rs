@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::UnixTime;
 
 use crate::apply::document::ApplyDoc;
+use crate::cert::bundles::{self, Changes, Directory};
 use crate::checks::start_facts::changed_voters;
 use crate::client::zookeeper::config_znode::{ConfigZnode, decoded};
 use crate::client::zookeeper::znode::{APPLY, LOCK, NODES, ROLL, UPGRADE, WATCHDOG};
@@ -42,7 +43,7 @@ use crate::recover::offsets::Expected;
 use crate::recover::tree::Tree;
 use crate::recover::{backup, order};
 use crate::report::{history, watchdog_files};
-use crate::security::bundles::{self, Changes, Directory};
+use crate::security::bundle;
 use crate::space::quota_requests::{self, Brake, Entity, Quotas, Rate};
 use crate::start_guard::metadata::read_copy;
 use crate::start_guard::stamps;
@@ -366,7 +367,7 @@ impl Recording {
         assert_eq!((&directory.changes.written, &directory.changes.notes), (&vec![], &vec![]));
         if self.has("etc/certs/_clients") {
             let password = directory.client_password("app").unwrap().unwrap();
-            for file in files_below(&path.join(bundles::CLIENTS)) {
+            for file in files_below(&path.join(bundle::CLIENTS)) {
                 assert!(fs::read_to_string(file).unwrap().contains(&password));
             }
         }
@@ -398,8 +399,8 @@ fn is_certificate_file(file: &str) -> bool {
         Some(("authority", name)) => {
             ["ca.key", "ca.pem", "secrets.json"].contains(&name) || name.starts_with("stores/")
         }
-        Some((NODE, name)) => bundles::FILES.contains(&name),
-        Some((folder, name)) => folder == bundles::CLIENTS && name.starts_with("app."),
+        Some((NODE, name)) => bundle::FILES.contains(&name),
+        Some((folder, name)) => folder == bundle::CLIENTS && name.starts_with("app."),
     }
 }
 

@@ -1,22 +1,22 @@
-//! `kafka-node cert`. It needs only the configuration files, and this machine need not be a node.
+//! `kafka-node cert`: its arguments, and what it prints. `crate::cert` does the work.
 //!
-//! Effects: the clock, stdout; files, through `security::bundles`; TLS handshakes with the nodes.
+//! Effects: stdout; files and the cluster, through `cert`.
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, value_parser};
-use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::cluster::watch::certificates::served_by_nodes;
-use crate::config::{self, Config, Node, Source};
-use crate::jvm::running_roles;
-use crate::security::bundles::{self, CertError, Changes, Directory, FILES, Passwords, Summary, summaries};
-use crate::security::file::is_missing;
-use crate::setup::quoted;
+use crate::cert::bundles::{Directory, Summary};
+use crate::cert::client::{Application, Failure, Request};
+use crate::cert::command::{Cluster, Listing};
+use crate::config::Source;
+use crate::config::security::{ADMIN_USER, NODE_USER};
+use crate::machine::programs::quoted;
+use crate::security::bundle::FILES;
 
 use super::Exit;
-use super::cert_client::{self, ClientArgs};
-use super::common::{fail, print, table};
+use super::common::{block_on, fail, print, table};
 
 /// Arguments of `kafka-node cert`.
 #[derive(Clone, Debug, Args)]
@@ -107,91 +107,108 @@ struct Contents {
     hosts: Vec<String>,
 }
 
+/// Arguments of `kafka-node cert client`.
+#[derive(Clone, Debug, Args)]
+struct ClientArgs {
+    /// Name with which the application logs in
+    #[arg(value_name = "USER", value_parser = user)]
+    name: String,
+    /// Topic that it may create, write and read; repeatable
+    #[arg(long = "topic", value_name = "TOPIC", value_parser = topic)]
+    topics: Vec<String>,
+    /// Consumer group that it may use; repeatable
+    #[arg(long = "group", value_name = "GROUP", value_parser = group)]
+    groups: Vec<String>,
+    /// Add short timeouts, with which a producer gives up a dead broker in seconds; they do not suit a consumer
+    #[arg(long)]
+    producer: bool,
+    /// Replace the password of an existing user; its new connections then need the new files
+    #[arg(long)]
+    new_password: bool,
+}
+
+fn is_plain(text: &str) -> bool {
+    text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+}
+
+fn user(text: &str) -> Result<String, &'static str> {
+    if !is_plain(text) || !text.starts_with(|it: char| it.is_ascii_alphanumeric()) {
+        return Err("expected letters, digits, dots, hyphens and underscores");
+    }
+    if text == ADMIN_USER || text.starts_with(NODE_USER) { Err("this is a super user") } else { Ok(text.to_owned()) }
+}
+
+fn topic(text: &str) -> Result<String, &'static str> {
+    if !is_plain(text) || ["", ".", ".."].contains(&text) || text.len() > 249 {
+        return Err("expected the name of one topic; for wildcards and prefixes, use kafka-acls.sh");
+    }
+    if text.starts_with("__") { Err("this is the name of an internal topic") } else { Ok(text.to_owned()) }
+}
+
+/// ZooKeeper stores an ACL in a znode with the name of its resource, so a slash would break it.
+fn group(text: &str) -> Result<String, &'static str> {
+    let is_name = text.chars().all(|it| it.is_ascii_graphic() && !"/*,".contains(it));
+    match is_name && !["", ".", ".."].contains(&text) {
+        true => Ok(text.to_owned()),
+        false => Err("expected the name of one group, without a slash; for wildcards and prefixes, use kafka-acls.sh"),
+    }
+}
+
 fn host(text: &str) -> Result<String, &'static str> {
     let name = ServerName::try_from(text.trim_matches(['[', ']', '.']));
     name.map(|it| it.to_str().to_ascii_lowercase()).or(Err("expected one host name or IP address, without a port"))
 }
 
 pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
-    let configs = match config::load_each_node(source) {
-        Ok(configs) => configs,
+    let cluster = match Cluster::load(source, args.dir.as_deref()) {
+        Ok(cluster) => cluster,
         Err(errors) => return fail(Exit::BadConfig, &errors.to_string()),
     };
-    let nodes: Vec<Node> = configs.iter().map(|config| config.this_node().clone()).collect();
-    let installed: Vec<PathBuf> = configs.iter().map(|config| config.security.bundle.clone()).collect();
-    let path = args.dir.clone().unwrap_or_else(|| bundles::beside(&source.path));
-    let path = std::path::absolute(&path).unwrap_or(path);
-    let (now, changes) = (UnixTime::now(), Changes::default());
-    let mut directory =
-        Directory { path: &path, nodes: &nodes, installed: &installed, served: Vec::new(), now, changes };
-    let find = |name: &String| {
-        let node = nodes.iter().find(|node| node.name.as_str().eq_ignore_ascii_case(name));
-        node.ok_or_else(|| CertError::Refused(format!("the configuration has no [[node]] with the name {name:?}")))
-    };
-    let own = config::load(source).ok();
-    let this = own.as_ref().map(Config::this_node);
+    let mut directory = cluster.directory();
     let result = match args.command.as_ref().unwrap_or(&CertCommand::Show { json: false }) {
-        CertCommand::Show { json } => return show(&directory, this, args.dir.is_none(), *json),
+        CertCommand::Show { json } => return show(cluster.list(&directory), directory.path, *json),
         CertCommand::Create(contents) => directory.create(contents.days, &contents.hosts),
-        CertCommand::Renew { names, contents } => {
-            if directory.lacks_key_store() {
-                directory.served = served_by_nodes(&configs);
-            }
-            let named: Result<Vec<&Node>, _> = names.iter().map(find).collect();
-            let chosen = if names.is_empty() { Ok(nodes.iter().collect()) } else { named };
-            chosen.and_then(|chosen| directory.renew(&chosen, contents.days, &contents.hosts))
+        CertCommand::Renew { names, contents } => cluster.renew(&mut directory, names, contents.days, &contents.hosts),
+        CertCommand::Import { name, cert, key, ca } => {
+            cluster.node(name).and_then(|node| directory.import(node, cert, key, ca))
         }
-        CertCommand::Import { name, cert, key, ca } => find(name).and_then(|it| directory.import(it, cert, key, ca)),
         CertCommand::Trust { file } => directory.trust(file),
-        CertCommand::Passwords { admin, zookeeper } => {
-            passwords(&mut directory, &configs, own.as_ref(), *admin, *zookeeper)
-        }
+        CertCommand::Passwords { admin, zookeeper } => cluster.change_passwords(&mut directory, *admin, *zookeeper),
         CertCommand::NewAuthority => directory.new_authority(),
-        CertCommand::Withdraw => {
-            directory.served = served_by_nodes(&configs);
-            directory.withdraw()
-        }
-        CertCommand::Client(args) => return cert_client::client(source, &mut directory, &configs, args),
+        CertCommand::Withdraw => cluster.withdraw(&mut directory),
+        CertCommand::Client(args) => return client(source, &cluster, args),
     };
     if result.is_ok() || !directory.changes.written.is_empty() {
-        print(&report(&directory, this));
+        print(&report(&directory, &cluster));
     }
     result.map_or_else(|error| fail(Exit::No, &format!("error: {error}")), |()| Exit::Yes)
 }
 
-fn passwords(
-    directory: &mut Directory<'_>,
-    configs: &[Config],
-    own: Option<&Config>,
-    only_admin: bool,
-    with_zookeeper: bool,
-) -> Result<(), CertError> {
-    let has_zookeeper = configs.iter().any(|config| config.security.covers_zookeeper);
-    // This machine's bundle may be in the directory, and ZooKeeper would read it at its next start.
-    if with_zookeeper && has_zookeeper && own.is_some_and(|own| !running_roles(&own.paths.state_dir).is_empty()) {
-        let text =
-            "ZooKeeper's passwords can change only while all nodes are down: kafka-node stop --cluster --because TEXT";
-        return Err(CertError::Refused(text.to_owned()));
-    }
-    let (which, next) = match (only_admin, has_zookeeper, with_zookeeper) {
-        (true, ..) => (Passwords::Administrator, "Then run kafka-node apply."),
-        (false, false, _) => (Passwords::All, "Then run kafka-node apply."),
-        (false, true, true) => (Passwords::All, "Then start all nodes, and run kafka-node apply."),
-        (false, true, false) => (
-            Passwords::Kafka,
-            "Then run kafka-node apply.\nZooKeeper's passwords are unchanged, because they need a stop of the cluster. If a \
-             bundle has leaked, it still lets any host that reaches ZooKeeper add a super user: add --zookeeper.",
-        ),
+fn client(source: &Source, cluster: &Cluster, args: &ClientArgs) -> Exit {
+    let ClientArgs { name, topics, groups, producer, new_password } = args;
+    let request = Request { name, topics, groups, is_producer: *producer, new_password: *new_password };
+    let failed = |failure: Failure| {
+        let exit = match failure {
+            Failure::Failed(_) => Exit::No,
+            Failure::Unavailable(_) => Exit::Unavailable,
+            Failure::OnlyInFiles => Exit::TryLater,
+        };
+        fail(exit, &format!("error: {failure}"))
     };
-    directory.change_passwords(which)?;
-    directory
-        .changes
-        .notes
-        .push(format!("{next}\nAfterwards list the users and ACLs, in case an intruder has added one.\nA machine that is new before that change is done needs the file kafka.login from the state_dir of another node."));
-    Ok(())
+    let mut application = match Application::new(source, cluster, request) {
+        Ok(application) => application,
+        Err(failure) => return failed(failure),
+    };
+    block_on(async {
+        let result = application.run().await;
+        if !application.lines.is_empty() {
+            print(&application.lines.join("\n"));
+        }
+        result.map_or_else(failed, |()| Exit::Yes)
+    })
 }
 
-fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, this: Option<&Node>) -> String {
+fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, cluster: &Cluster) -> String {
     let written_in = |folder: &Path| changes.written.iter().filter(|(it, _)| it.parent() == Some(folder)).count();
     let line = |(file, replaced): &(PathBuf, bool)| {
         let whole = file.parent().filter(|folder| written_in(folder) == FILES.len());
@@ -212,7 +229,7 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, thi
             let [from, to] = [&bundle, target].map(|it| quoted(&it.to_string_lossy()));
             let bare = host.trim_matches(['[', ']']);
             lines.extend(heading.take().map(str::to_owned));
-            lines.push(match bundle == *target && this.is_some_and(|this| this.name == node.name) {
+            lines.push(match bundle == *target && cluster.is_this_machine(node) {
                 true => format!("  # {} is this machine, and has its bundle", node.name),
                 false => format!("  ssh root@{bare} mkdir -p {} && scp {from}/* root@{host}:{to}/", quoted(&to)),
             });
@@ -221,29 +238,15 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, thi
     [lines.join("\n"), changes.notes.join("\n")].join("\n\n").trim_end().to_owned()
 }
 
-/// With `prefers_installed`, the bundle with which a node runs comes before the one in the directory.
-fn show(directory: &Directory<'_>, this: Option<&Node>, prefers_installed: bool, json: bool) -> Exit {
-    let (mut all, mut exit) = (Vec::<Summary>::new(), Exit::Yes);
-    for (node, installed) in directory.nodes.iter().zip(directory.installed) {
-        let is_shared = directory.installed.iter().filter(|it| *it == installed).count() > 1;
-        let is_its_own = !is_shared || this.is_some_and(|this| this.name == node.name);
-        let places = [
-            (prefers_installed && is_its_own).then(|| installed.clone()),
-            Some(directory.path.join(node.name.as_str())),
-        ];
-        let Some(bundle) = places.into_iter().flatten().find(|it| !is_missing(it)) else { continue };
-        match summaries(&bundle, node, directory.now) {
-            Ok(found) => all.extend(found),
-            Err(error) => exit = fail(Exit::No, &format!("error: {error}")),
-        }
+fn show(Listing { certificates: all, errors }: Listing, directory: &Path, json: bool) -> Exit {
+    let mut exit = Exit::Yes;
+    for error in errors {
+        exit = fail(Exit::No, &format!("error: {error}"));
     }
     if all.is_empty() {
-        let path = directory.path.display();
+        let path = directory.display();
         return fail(Exit::No, &format!("error: {path} has no readable bundle; kafka-node cert create makes them"));
     }
-    let key = |it: &Summary| (it.expires.clone(), it.node.clone(), it.subject.clone());
-    all.sort_by_key(|it| (key(it), it.problem.is_none()));
-    all.dedup_by_key(|it| key(it));
     let row = |it: &Summary| {
         let names = if it.names.is_empty() { it.subject.clone() } else { it.names.join(", ") };
         let owner = it.node.as_deref().unwrap_or("(authority)").to_owned();

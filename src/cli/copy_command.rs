@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use crate::machine::programs::quoted;
 use crate::security::cluster_key;
-use crate::setup::quoted;
 
 use super::DEFAULT_CONFIG;
 

@@ -4,13 +4,15 @@
 
 use std::path::Path;
 
+use crate::cert::bundles;
 use crate::config::{self, KRAFT_RELEASE, NewCluster, NewNode, Source, ZOOKEEPER_RELEASE};
 use crate::machine::host::HostRoot;
 use crate::machine::java;
+use crate::machine::programs::quoted;
 use crate::model::Role;
 use crate::plan::java_flags::advised_release;
-use crate::security::{bundles, cluster_key};
-use crate::setup::{Written, quoted, random_id, write_new_cluster};
+use crate::security::cluster_key;
+use crate::setup::{Written, random_id, write_new_cluster};
 
 use super::common::fail;
 use super::copy_command::copy_command;

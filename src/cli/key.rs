@@ -15,9 +15,9 @@ use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust};
 use crate::config::{self, Config, Source};
 use crate::machine::deadline::{Deadline, poll};
+use crate::machine::programs::quoted;
 use crate::model::{Objection, ObjectionCode, Priority};
 use crate::security::cluster_key::{self, KeyFiles};
-use crate::setup::quoted;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::{CommandError, Documents, LongWork};
 

@@ -14,7 +14,6 @@ mod apply;
 mod backup;
 mod can_reboot;
 mod cert;
-mod cert_client;
 pub mod check;
 mod child;
 mod cluster_history;

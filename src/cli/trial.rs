@@ -10,7 +10,8 @@ use clap::value_parser;
 
 use crate::config::{Source, TrialCluster};
 use crate::machine::proc::ignores_hangup;
-use crate::setup::{checksum, quoted};
+use crate::machine::programs::quoted;
+use crate::setup::checksum;
 use crate::trial::{News, Nodes, Request, Trial, become_node};
 
 use super::common::{block_on, fail, interrupted, signalled};

@@ -16,7 +16,7 @@ use crate::cluster::preconditions::logins::{self, Keytab};
 use crate::config::Config;
 use crate::machine::host::as_root;
 use crate::model::Role;
-use crate::security::bundles;
+use crate::security::bundle::{FILES, REMEDY, lacks};
 use crate::security::file::is_missing;
 use crate::security::jaas::JaasFile;
 use crate::security::providers::provided;
@@ -101,8 +101,8 @@ pub(super) fn findings(config: &Config, user: &str) -> Vec<Finding> {
 }
 
 fn unreadable_bundle(bundle: &Path, user: &str) -> Option<Finding> {
-    let (problem, remedy) = bundles::lacks(bundle).map(|it| (it, bundles::REMEDY)).or_else(|| {
-        let obstacle = bundles::FILES.iter().find_map(|name| closed_to(user, &bundle.join(name)))?;
+    let (problem, remedy) = lacks(bundle).map(|it| (it, REMEDY)).or_else(|| {
+        let obstacle = FILES.iter().find_map(|name| closed_to(user, &bundle.join(name)))?;
         Some((format!("is closed to the user {user} by the mode of {}", obstacle.display()), "run kafka-node setup"))
     })?;
     Some(Finding::new(Weight::Refuse, UNREADABLE, format!("the bundle {} {problem}", bundle.display()), remedy))

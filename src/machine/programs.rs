@@ -130,6 +130,15 @@ fn output(stream: Option<impl Read + Send + 'static>) -> Pending<Vec<u8>> {
     })
 }
 
+/// One word of a shell's command line.
+pub(crate) fn quoted(word: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=+./:,@%".contains(c);
+    match !word.is_empty() && word.chars().all(plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', "'\\''")),
+    }
+}
+
 /// Runs the programs of the system.
 pub trait Programs {
     /// Whether the program is installed.

@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::machine::capped;
 use crate::machine::clock::unix_seconds;
 use crate::model::{MIB, NodeName, Role, size};
-use crate::security::bundles::CLIENTS;
+use crate::security::bundle::CLIENTS;
 
 use super::copy::{self, Files};
 use super::disks;

@@ -155,7 +155,7 @@ pub(super) fn verify_key(certificate: &X509Certificate<'_>, algorithms: Algorith
 }
 
 /// The content of the `AlgorithmIdentifier` of the certificate's key.
-pub(super) fn key_algorithm<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
+pub(crate) fn key_algorithm<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
     der::at(certificate.public_key().raw, &[0, 0])
 }
 
@@ -179,7 +179,7 @@ fn oid_name(oid: &Oid<'_>) -> String {
     oid2sn(oid, oid_registry()).map_or_else(|_| oid.to_id_string(), str::to_owned)
 }
 
-pub(super) fn verify_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), AccessError> {
+pub(crate) fn verify_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), AccessError> {
     let (now, validity) = (now.as_secs().cast_signed(), certificate.validity());
     if now > validity.not_after.timestamp() {
         return Err(AccessError::Expired);
@@ -367,7 +367,7 @@ fn canonical(name: &X509Name<'_>) -> Vec<(Vec<u8>, Vec<u8>)> {
     name.iter_attributes().map(part).collect()
 }
 
-pub(super) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, AccessError> {
+pub(crate) fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, AccessError> {
     let parsed = X509Certificate::from_der(certificate);
     parsed.map(|(_, certificate)| certificate).map_err(|_| invalid("it is not an X.509 certificate"))
 }

@@ -3,8 +3,8 @@
 use x509_parser::asn1_rs::{Any, FromDer};
 
 pub(super) const BIT_STRING: u8 = 0x03;
-pub(super) const OCTET_STRING: u8 = 0x04;
-pub(super) const SEQUENCE: u8 = 0x30;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const SEQUENCE: u8 = 0x30;
 /// The explicit tag `[0]`. Add n for `[n]`.
 pub(super) const EXPLICIT: u8 = 0xa0;
 
@@ -30,7 +30,7 @@ pub(super) fn at<'a>(der: &'a [u8], path: &[usize]) -> Option<&'a [u8]> {
     path.iter().try_fold(der, |der, index| Some(values(der).nth(*index)?.content))
 }
 
-pub(super) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let length: Vec<u8> = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
     match content.len() {

@@ -21,6 +21,7 @@ const FILE_PROPERTY: &str = "java.security.auth.login.config";
 const BUILT_IN: [&str; 10] =
     ["file.", "java.", "jdk.", "kafka.logs", "line.", "log4j", "os.", "path.", "sun.", "user."];
 const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// One login module.
@@ -57,6 +58,11 @@ impl Module {
 pub type Sections = BTreeMap<String, Vec<Module>>;
 /// A user and a password.
 pub type Login = (String, String);
+
+/// The JAAS entry of a SCRAM user.
+pub(crate) fn scram_login(user: &str, password: &str) -> String {
+    format!("{SCRAM_MODULE} username=\"{user}\" password=\"{password}\";")
+}
 
 /// The JAAS file of one JVM.
 #[derive(Clone)]

@@ -1,14 +1,15 @@
-//! Finds the blocks of a PEM text as Kafka's `PemParser` does. `keystore` calls it.
+//! Finds the blocks of a PEM text as Kafka's `PemParser` does, and writes such blocks.
 //!
 //! Any white space separates the parts of a block, because a value in a properties file is usually one line. But Kafka
 //! finds only one block of a kind in each line.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 pub(super) const BEGIN: &str = "-BEGIN";
 
-pub(super) struct Block {
+pub(crate) struct Block {
     /// The words after `BEGIN`, separated by one space.
     pub label: String,
     /// `None` if the block is not valid Base64.
@@ -17,8 +18,17 @@ pub(super) struct Block {
     last_line: usize,
 }
 
+pub(crate) fn encode(label: &str, der: &[u8]) -> String {
+    let lines: Vec<String> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
+
+pub(crate) fn of_certificates(certificates: &[CertificateDer<'_>]) -> Vec<u8> {
+    certificates.iter().flat_map(|it| encode("CERTIFICATE", it).into_bytes()).collect()
+}
+
 /// The blocks whose label contains `kind`.
-pub(super) fn blocks(text: &str, kind: &str) -> Vec<Block> {
+pub(crate) fn blocks(text: &str, kind: &str) -> Vec<Block> {
     let (mut found, mut line) = (Vec::<Block>::new(), 0);
     for part in text.split(BEGIN).skip(1) {
         if let Some(block) = block(part, line).filter(|it| it.label.contains(kind)) {

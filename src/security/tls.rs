@@ -213,7 +213,7 @@ pub(crate) fn end(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) 
 
 /// Why other nodes would reject this certificate of a server. Its authority is checked only with `trusted`, and its
 /// names only with `host`.
-pub(super) fn problems(
+pub(crate) fn problems(
     identity: &Identity,
     trusted: Option<Trust<'_>>,
     host: Option<&str>,

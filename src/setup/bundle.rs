@@ -8,7 +8,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use crate::security::bundles::{FILES, REMEDY, lacks};
+use crate::security::bundle::{FILES, REMEDY, lacks};
 
 use super::step::Action;
 use super::{Machine, SetupStep, State};

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use tokio_rustls::rustls::pki_types::UnixTime;
 use toml::Table;
 
+use crate::cert::bundles::{self, Changes, Directory};
 use crate::config::{self, DEFAULT_FILE, NewCluster, Node, REPORT_ONLY};
 use crate::machine::atomic_write::{create_whole, edit_whole, remove_whole};
-use crate::security::bundles::{self, Changes, Directory};
 use crate::security::cluster_key;
 use crate::security::file::is_missing;
 

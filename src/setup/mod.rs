@@ -52,7 +52,6 @@ pub use download::Download;
 pub(crate) use download::named_version;
 pub(crate) use init::{Written, reason, report_only_drop_in, write_new_cluster, write_report_only};
 pub(crate) use package::own_program;
-pub(crate) use step::quoted;
 pub use step::{Outcome, SetupStep, State};
 
 use step::Action;

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use serde::{Serialize, Serializer};
 
 use crate::machine::atomic_write::{Durability, edit_whole, write_whole};
+use crate::machine::programs::quoted;
 
 use super::{Download, Machine, archive};
 
@@ -118,15 +119,6 @@ impl fmt::Display for Action {
                 write!(f, "rename {} to {}", from.display(), to.display())
             }
         }
-    }
-}
-
-/// One word of a shell's command line.
-pub(crate) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=+./:,@%".contains(c);
-    match !word.is_empty() && word.chars().all(plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', "'\\''")),
     }
 }
 

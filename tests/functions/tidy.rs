@@ -46,6 +46,7 @@ const FOLDERS: &[&str] = &[
     "recover",
     "diagnosis",
     "verify",
+    "cert",
     "setup",
     "takeover",
     "trial",
@@ -319,13 +320,13 @@ const READERS: &[&str] = &[
     "core/src/plan/features.rs",
     "core/src/recover/rebuild.rs",
     "core/src/upgrade/stages/features.rs",
+    "src/cert/bundles/mod.rs",
     "src/jvm/former.rs",
     "src/jvm/inputs.rs",
     "src/jvm/pending.rs",
     "src/machine/chosen_logins.rs",
     "src/machine/chosen_security.rs",
     "src/machine/host.rs",
-    "src/security/bundles/mod.rs",
 ];
 
 fn only_readers_name_an_old_release(source: &Source) -> Complaints {

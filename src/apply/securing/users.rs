@@ -18,7 +18,7 @@ use crate::config::{Config, Property};
 use crate::machine::chosen_security::in_phase;
 use crate::machine::deadline::Deadline;
 use crate::model::Role;
-use crate::security::bundles::scram_login;
+use crate::security::jaas::scram_login;
 
 /// A user without rights, whose name is in the first bucket of each `HashMap` with up to 65,536 of them.
 const FIRST_USER: &str = "kafka-node-first-118225";

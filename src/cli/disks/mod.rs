@@ -14,8 +14,8 @@ use crate::diagnosis::usage::advice::{Advice, Limit};
 use crate::diagnosis::usage::nodes::Disk;
 use crate::diagnosis::usage::topics::{POLICY, RETENTION_BYTES, RETENTION_MS, TopicUse, growing};
 use crate::diagnosis::usage::{self, Usage};
+use crate::machine::programs::quoted;
 use crate::model::{Code, MIB, Priority, Reserve, Shortage, Span, size};
-use crate::setup::quoted;
 
 use super::Exit;
 use super::common::{Row, fail, print, print_remark, table};

@@ -23,9 +23,9 @@ use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn_blocking;
 use crate::machine::deadline::Deadline;
 use crate::security::access::Settings;
-use crate::security::bundles::{pem_of, trust_store};
 use crate::security::file::read_file;
 use crate::security::providers::resolved;
+use crate::security::{pem, pkcs12};
 
 use super::requests::{Change, STORE_KEYS, TRUST_KEY, alter, dynamic_settings, listener_key};
 use super::{ListenerCertificate, ListenerSettings, served, tls_listeners};
@@ -105,8 +105,8 @@ fn write_trust_store(of: &ListenerSettings, certificate: &ListenerCertificate) -
     let is_pem = settings.get("ssl.truststore.type").is_ok_and(|kind| kind == Some("PEM"));
     // Java's type JKS reads PKCS12 too.
     let content = match settings.get("ssl.truststore.password") {
-        _ if is_pem => pem_of(&all),
-        Ok(Some(password)) => trust_store(&all, password).map_err(|error| error.to_string())?,
+        _ if is_pem => pem::of_certificates(&all),
+        Ok(Some(password)) => pkcs12::trust_store(&all, password).map_err(|error| error.to_string())?,
         Ok(None) | Err(_) => return Err("Kafka does not replace a certificate that has expired".to_owned()),
     };
     let file = trust_file(&of.config);

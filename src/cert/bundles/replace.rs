@@ -10,9 +10,9 @@ use std::path::Path;
 use crate::config::Node;
 use crate::machine::atomic_write::create_whole;
 use crate::security::file::{is_missing, read_file};
-use crate::security::tls;
+use crate::security::{pkcs12, tls};
 
-use super::issue::{self, Signer};
+use super::issue::Signer;
 use super::secrets::{Passwords, Secrets};
 use super::{
     AUTHORITY, CA, CA_KEY, CertError, Der, Directory, KAFKA_LOGIN, KEY_STORE, Result, SECRETS, STORE_PASSWORD,
@@ -51,7 +51,7 @@ impl Directory<'_> {
         self.spread_trust(&authority)?;
         self.complete_clients(&authority)?;
         // The other nodes keep their keys until all trust the new authority.
-        let store = issue::trust_store(&authority.trusted, &authority.secrets.store)?;
+        let store = pkcs12::trust_store(&authority.trusted, &authority.secrets.store)?;
         for node in self.nodes {
             let bundle = self.bundle(node);
             make_directory(&bundle).map_err(|error| about(&bundle, error))?;

@@ -28,30 +28,24 @@ use crate::config::Node;
 use crate::config::security::{KAFKA_LOGIN, KEY_STORE, STORE_PASSWORD, TRUST_STORE, ZOOKEEPER_JAAS};
 use crate::machine::atomic_write::{create_whole, edit_whole};
 use crate::model::NodeName;
+use crate::security::access::AccessError;
+use crate::security::bundle::{CLIENTS, FILES};
+use crate::security::file::{is_missing, read_file};
+use crate::security::keystore::Identity;
+use crate::security::pkcs12::{self, Pkcs12Error};
+use crate::security::{chain, pem, tls};
 
-use super::access::AccessError;
-use super::file::{is_missing, read_file};
-use super::keystore::Identity;
-use super::{chain, tls};
-
-pub(crate) use client::{Timeouts, scram_login};
-pub(crate) use issue::trust_store;
+pub(crate) use client::Timeouts;
 use issue::{AUTHORITY_DAYS, Signer};
 pub(crate) use read::{Summary, summaries};
 pub(crate) use secrets::Passwords;
 use secrets::{PUBLIC_PASSWORD, Secrets};
 
-/// What to do about a missing bundle.
-pub(crate) const REMEDY: &str =
-    "run kafka-node cert create on one machine, the same for all nodes, and copy this node's bundle as it says";
-pub(crate) const FILES: [&str; 5] = [KEY_STORE, TRUST_STORE, STORE_PASSWORD, KAFKA_LOGIN, ZOOKEEPER_JAAS];
 const AUTHORITY: &str = "authority";
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const SECRETS: &str = "secrets.json";
 const ADMIN: &str = "admin.properties";
-/// No host name has such a character.
-pub(crate) const CLIENTS: &str = "_clients";
 /// In seconds.
 const DAY: u32 = 24 * 3600;
 /// By default a certificate lasts as long as its CA, which must have this many days left.
@@ -68,19 +62,12 @@ pub(crate) enum CertError {
     File(#[from] AccessError),
     #[error("cannot make a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    #[error("cannot make a PKCS12 store: {0}")]
-    Store(#[from] p12_keystore::error::Error),
+    #[error(transparent)]
+    Store(#[from] Pkcs12Error),
 }
 
 fn about(file: &Path, problem: impl Display) -> CertError {
     CertError::Refused(format!("{}: {problem}", file.display()))
-}
-
-/// What is missing in a bundle, as the end of a sentence about it.
-pub(crate) fn lacks(bundle: &Path) -> Option<String> {
-    let missing: Vec<&str> = FILES.into_iter().filter(|name| is_missing(&bundle.join(name))).collect();
-    let text = if is_missing(bundle) { "does not exist".to_owned() } else { format!("lacks {}", missing.join(", ")) };
-    (!missing.is_empty()).then_some(text)
 }
 
 /// What a command has done, also if it has failed later.
@@ -289,7 +276,7 @@ impl Directory<'_> {
             }
             make_directory(&draft)?;
             signer.map_or(Ok(()), |it| create_whole(&draft.join(CA_KEY), it.key_pem().as_bytes(), 0o600))?;
-            create_whole(&draft.join(CA), &pem_of(trusted), 0o600)?;
+            create_whole(&draft.join(CA), &pem::of_certificates(trusted), 0o600)?;
             create_whole(&draft.join(SECRETS), &serde_json::to_vec_pretty(secrets)?, 0o600)?;
             // It fails if another command has made an authority meanwhile.
             fs::rename(&draft, &home)?;
@@ -372,16 +359,16 @@ impl Directory<'_> {
 
     fn complete_clients(&mut self, Authority { secrets, trusted, .. }: &Authority) -> Result<()> {
         let store = self.path.join(TRUST_STORE);
-        self.add(&self.path.join(CA), &pem_of(trusted), 0o644)?;
-        self.add(&store, &issue::trust_store(trusted, PUBLIC_PASSWORD)?, 0o644)?;
+        self.add(&self.path.join(CA), &pem::of_certificates(trusted), 0o644)?;
+        self.add(&store, &pkcs12::trust_store(trusted, PUBLIC_PASSWORD)?, 0o644)?;
         self.set(&self.path.join(ADMIN), &secrets.admin_properties(&store.to_string_lossy()))
     }
 
     fn complete_bundle(&mut self, authority: &Authority, node: &Node, own: &Identity) -> Result<()> {
         let (bundle, Authority { secrets, trusted, .. }) = (self.bundle(node), authority);
         make_directory(&bundle).map_err(|error| about(&bundle, error))?;
-        self.add(&bundle.join(KEY_STORE), &issue::key_store(own, &secrets.store)?, 0o600)?;
-        let (file, store) = (bundle.join(TRUST_STORE), issue::trust_store(trusted, &secrets.store)?);
+        self.add(&bundle.join(KEY_STORE), &pkcs12::key_store(own, &secrets.store)?, 0o600)?;
+        let (file, store) = (bundle.join(TRUST_STORE), pkcs12::trust_store(trusted, &secrets.store)?);
         if !read::store(&file, &secrets.store).is_ok_and(|old| trusted.iter().all(|it| old.trusted.contains(it))) {
             self.replace(&file, &store)?;
         }
@@ -402,7 +389,7 @@ impl Directory<'_> {
             if read::issuers(&old.chain, &authority.trusted) != read::issuers(&new.chain, &authority.trusted) {
                 self.keep_former(node)?;
             }
-            self.replace(&self.bundle(node).join(KEY_STORE), &issue::key_store(new, &authority.secrets.store)?)?;
+            self.replace(&self.bundle(node).join(KEY_STORE), &pkcs12::key_store(new, &authority.secrets.store)?)?;
             let names = |it: &Identity| (tls::subject(&it.chain[0]), read::names_in(&it.chain[0]));
             self.changes.notes.push(match names(&old) == names(new) {
                 true => format!(
@@ -417,17 +404,17 @@ impl Directory<'_> {
 
     /// The authority's own list is last, so that `import` relies on it only when all stores have it.
     fn spread_trust(&mut self, Authority { secrets, trusted, .. }: &Authority) -> Result<()> {
-        let of_nodes = issue::trust_store(trusted, &secrets.store)?;
+        let of_nodes = pkcs12::trust_store(trusted, &secrets.store)?;
         self.nodes.iter().try_for_each(|node| self.replace(&self.bundle(node).join(TRUST_STORE), &of_nodes))?;
-        self.replace(&self.path.join(TRUST_STORE), &issue::trust_store(trusted, PUBLIC_PASSWORD)?)?;
-        self.replace(&self.path.join(CA), &pem_of(trusted))?;
+        self.replace(&self.path.join(TRUST_STORE), &pkcs12::trust_store(trusted, PUBLIC_PASSWORD)?)?;
+        self.replace(&self.path.join(CA), &pem::of_certificates(trusted))?;
         if !is_missing(&self.path.join(CLIENTS)) {
             self.changes.notes.push(format!(
                 "The files in {CLIENTS} contain the former CA. For each application, run kafka-node cert client USER, and \
                  give it the new file; its password stays."
             ));
         }
-        self.replace(&self.path.join(AUTHORITY).join(CA), &pem_of(trusted))
+        self.replace(&self.path.join(AUTHORITY).join(CA), &pem::of_certificates(trusted))
     }
 
     fn set(&mut self, file: &Path, secret: &str) -> Result<()> {
@@ -473,10 +460,6 @@ impl Directory<'_> {
 
 fn is_issued_by(der: &Der, signer: &Signer) -> bool {
     chain::parse(der).is_ok_and(|it| it.issuer().to_string() == format!("CN={}", signer.name()))
-}
-
-pub(crate) fn pem_of(certificates: &[Der]) -> Vec<u8> {
-    certificates.iter().flat_map(|it| issue::pem("CERTIFICATE", it).into_bytes()).collect()
 }
 
 fn make_directory(path: &Path) -> io::Result<()> {

@@ -1,11 +1,7 @@
-//! Makes keys, certificates, passwords and PKCS12 stores. Its random numbers come from the kernel, through `ring`.
+//! Makes keys, certificates and passwords. Its random numbers come from the kernel, through `ring`.
 
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use p12_keystore::{
-    Certificate, EncryptionAlgorithm, KeyStore, KeyStoreEntry, MacAlgorithm, PrivateKey, PrivateKeyChain,
-};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
@@ -14,6 +10,7 @@ use ring::rand::{SystemRandom, generate};
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, UnixTime};
 
 use crate::security::keystore::Identity;
+use crate::security::pem;
 
 use super::{CertError, DAY, Der, Result};
 
@@ -34,7 +31,7 @@ impl Signer {
     }
 
     pub fn key_pem(&self) -> String {
-        pem("PRIVATE KEY", self.0.serialized_der())
+        pem::encode("PRIVATE KEY", self.0.serialized_der())
     }
 
     pub fn name(&self) -> String {
@@ -86,32 +83,4 @@ fn random() -> Result<[u8; 16]> {
 
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(super) fn pem(label: &str, der: &[u8]) -> String {
-    let lines: Vec<String> = der.chunks(48).map(|line| BASE64_STANDARD.encode(line)).collect();
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
-}
-
-pub(super) fn key_store(identity: &Identity, password: &str) -> Result<Vec<u8>> {
-    let chain = identity.chain.iter().map(|it| Ok(Certificate::from_der(it)?)).collect::<Result<Vec<_>>>()?;
-    let entry = PrivateKeyChain::new(b"node".to_vec(), PrivateKey::from_der(identity.key.secret_der())?, chain);
-    let mut store = KeyStore::new();
-    store.add_entry("node", KeyStoreEntry::PrivateKeyChain(entry));
-    seal(&store, password)
-}
-
-pub(crate) fn trust_store(trusted: &[Der], password: &str) -> Result<Vec<u8>> {
-    let mut store = KeyStore::new();
-    for (index, der) in trusted.iter().enumerate() {
-        store.add_entry(&format!("authority-{index:04}"), KeyStoreEntry::Certificate(Certificate::from_der(der)?));
-    }
-    seal(&store, password)
-}
-
-/// Java reads AES in PKCS12 only since 8u301 and 11.0.12. The mode of the file protects the key, not the cipher: the
-/// password is in the same directory.
-fn seal(store: &KeyStore, password: &str) -> Result<Vec<u8>> {
-    let writer = store.writer(password).encryption_algorithm(EncryptionAlgorithm::PbeWithShaAnd3KeyTripleDesCbc);
-    Ok(writer.encryption_iterations(2048).mac_algorithm(MacAlgorithm::HmacSha1).mac_iterations(2048).write()?)
 }

@@ -2,19 +2,20 @@
 //!
 //! Absent on purpose: the user and its ACLs, which are in Kafka.
 //!
-//! Effects: through `security::bundles`, reads and writes the files of the directory.
+//! Effects: through `cert::bundles`, reads and writes the files of the directory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::plan::properties::escape_value;
 use crate::security::file::{is_missing, read_file};
+use crate::security::jaas::scram_login;
+use crate::security::pem;
 
 use super::secrets::{PUBLIC_PASSWORD, login_properties};
-use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_directory, pem_of};
+use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_directory};
 
 const MECHANISM: &str = "SCRAM-SHA-512";
-const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 /// Java's default buffers allow 64 or 128 kB for each round trip. librdkafka already lets Linux choose the size.
 const JAVA_BUFFERS: &str = "send.buffer.bytes=-1\nreceive.buffer.bytes=-1\n";
@@ -47,11 +48,6 @@ pub(crate) struct ClientFiles {
     pub kcat: PathBuf,
     /// The password, for `kafka-configs.sh --add-config-file`.
     pub scram: PathBuf,
-}
-
-/// The JAAS entry of a SCRAM user.
-pub(crate) fn scram_login(user: &str, password: &str) -> String {
-    format!("{MODULE} username=\"{user}\" password=\"{password}\";")
 }
 
 impl Directory<'_> {
@@ -99,7 +95,7 @@ impl Directory<'_> {
     ) -> Result<String> {
         let (authority, files) = (self.open()?, self.client_files(user));
         let password = kept.map_or_else(issue::password, Ok)?;
-        let ca = String::from_utf8_lossy(&pem_of(&authority.trusted)).into_owned();
+        let ca = String::from_utf8_lossy(&pem::of_certificates(&authority.trusted)).into_owned();
         let (java_timeouts, librdkafka_timeouts) = match timeouts {
             Timeouts::OfLibrary => ("", &[][..]),
             Timeouts::ForProducer => (JAVA_PRODUCER, &LIBRDKAFKA_PRODUCER[..]),

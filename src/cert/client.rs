@@ -1,14 +1,14 @@
 //! `kafka-node cert client`: gives one application its settings, its user and its ACLs. What it cannot send to Kafka, it
-//! prints as commands for Kafka's tools.
+//! returns as commands for Kafka's tools.
 //!
 //! Absent on purpose: listing and deleting users, and removing rights.
 //!
-//! Effects: stdout; files, through `security::bundles`; creates a user and ACLs, and logs in as that user.
+//! Effects: files, through `cert::bundles`; creates a user and ACLs, and logs in as that user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use thiserror::Error;
 
 use crate::apply::securing::users::{self, as_user};
 use crate::client::connection::dial::NoConnection;
@@ -17,15 +17,15 @@ use crate::client::kafka::bootstrap::{connect, connect_to_any};
 use crate::client::kafka::broker::{BrokerClient, KafkaError, KafkaErrorKind};
 use crate::client::kafka::requests::Reason;
 use crate::cluster::store::CLUSTER_TIMEOUT;
-use crate::config::security::{ADMIN_USER, NODE_USER, SecurityPhase, ZOOKEEPER_JAAS};
+use crate::config::security::{SecurityPhase, ZOOKEEPER_JAAS};
 use crate::config::{self, Config, Source};
+use crate::jvm::started;
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::node_config::load_in_phase;
-use crate::security::bundles::{CertError, Directory, Timeouts};
-use crate::setup::quoted;
+use crate::machine::programs::quoted;
 
-use super::common::{block_on, fail, print};
-use super::{Exit, as_running};
+use super::bundles::{CertError, Directory, Timeouts};
+use super::command::Cluster;
 
 /// How long the brokers may take to learn of a user and its ACLs. They usually need less than a second.
 const SPREADING: Duration = Duration::from_secs(20);
@@ -33,51 +33,16 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// A client needs only one broker that runs, and kcat reads no long line.
 const MOST_SERVERS: usize = 3;
 
-/// Arguments of `kafka-node cert client`.
-#[derive(Clone, Debug, Args)]
-pub(super) struct ClientArgs {
-    /// Name with which the application logs in
-    #[arg(value_name = "USER", value_parser = user)]
-    name: String,
-    /// Topic that it may create, write and read; repeatable
-    #[arg(long = "topic", value_name = "TOPIC", value_parser = topic)]
-    topics: Vec<String>,
-    /// Consumer group that it may use; repeatable
-    #[arg(long = "group", value_name = "GROUP", value_parser = group)]
-    groups: Vec<String>,
-    /// Add short timeouts, with which a producer gives up a dead broker in seconds; they do not suit a consumer
-    #[arg(long)]
-    producer: bool,
-    /// Replace the password of an existing user; its new connections then need the new files
-    #[arg(long)]
-    new_password: bool,
-}
-
-fn is_plain(text: &str) -> bool {
-    text.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
-}
-
-fn user(text: &str) -> Result<String, &'static str> {
-    if !is_plain(text) || !text.starts_with(|it: char| it.is_ascii_alphanumeric()) {
-        return Err("expected letters, digits, dots, hyphens and underscores");
-    }
-    if text == ADMIN_USER || text.starts_with(NODE_USER) { Err("this is a super user") } else { Ok(text.to_owned()) }
-}
-
-fn topic(text: &str) -> Result<String, &'static str> {
-    if !is_plain(text) || ["", ".", ".."].contains(&text) || text.len() > 249 {
-        return Err("expected the name of one topic; for wildcards and prefixes, use kafka-acls.sh");
-    }
-    if text.starts_with("__") { Err("this is the name of an internal topic") } else { Ok(text.to_owned()) }
-}
-
-/// ZooKeeper stores an ACL in a znode with the name of its resource, so a slash would break it.
-fn group(text: &str) -> Result<String, &'static str> {
-    let is_name = text.chars().all(|it| it.is_ascii_graphic() && !"/*,".contains(it));
-    match is_name && !["", ".", ".."].contains(&text) {
-        true => Ok(text.to_owned()),
-        false => Err("expected the name of one group, without a slash; for wildcards and prefixes, use kafka-acls.sh"),
-    }
+/// What the operator wants for one application.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    /// Its user.
+    pub name: &'a str,
+    pub topics: &'a [String],
+    pub groups: &'a [String],
+    /// Without this, the files keep the timeouts that they have.
+    pub is_producer: bool,
+    pub new_password: bool,
 }
 
 /// Where the password comes from.
@@ -105,47 +70,51 @@ impl Password {
     }
 }
 
-struct Failure(Exit, String);
+#[derive(Debug, Error)]
+pub(crate) enum Failure {
+    #[error("{0}")]
+    Failed(String),
+    #[error("nothing was changed: {0}")]
+    Unavailable(String),
+    #[error("only the files have the new password; run the first command before the application gets them")]
+    OnlyInFiles,
+}
 
 impl From<CertError> for Failure {
     fn from(error: CertError) -> Failure {
-        Failure(Exit::No, error.to_string())
+        Failure::Failed(error.to_string())
     }
 }
 
 /// One run of the command.
-struct Application<'a, 'b> {
-    args: &'a ClientArgs,
-    directory: &'a mut Directory<'b>,
+pub(crate) struct Application<'a> {
+    request: Request<'a>,
+    source: &'a Source,
+    directory: Directory<'a>,
     /// That of the first broker, without secrets.
     first: &'a Config,
+    /// That of this machine's node, if it is one.
+    running: Option<Config>,
     /// What the command has done, also if it fails later.
-    lines: Vec<String>,
+    pub lines: Vec<String>,
 }
 
-pub(super) fn client(source: &Source, directory: &mut Directory<'_>, configs: &[Config], args: &ClientArgs) -> Exit {
-    let Some(first) = configs.iter().find(|config| config.this_node().roles.kafka) else {
-        return fail(Exit::No, "error: the configuration has no broker");
-    };
-    let running = load_in_phase(source).ok().map(|config| as_running(&config));
-    let mut application = Application { args, directory, first, lines: Vec::new() };
-    block_on(async {
-        let result = application.run(source, running).await;
-        if !application.lines.is_empty() {
-            print(&application.lines.join("\n"));
-        }
-        result.map_or_else(|Failure(exit, text)| fail(exit, &format!("error: {text}")), |()| Exit::Yes)
-    })
-}
+impl<'a> Application<'a> {
+    /// Blocks.
+    pub fn new(source: &'a Source, cluster: &'a Cluster, request: Request<'a>) -> Result<Application<'a>, Failure> {
+        let Some(first) = cluster.configs.iter().find(|config| config.this_node().roles.kafka) else {
+            return Err(Failure::Failed("the configuration has no broker".to_owned()));
+        };
+        let running = load_in_phase(source).ok().map(|config| config.as_running(&started::running(&config)));
+        Ok(Application { request, source, directory: cluster.directory(), first, running, lines: Vec::new() })
+    }
 
-impl Application<'_, '_> {
-    /// `running` is the configuration of this machine's node, if it is one.
-    async fn run(&mut self, source: &Source, running: Option<Config>) -> Result<(), Failure> {
+    pub async fn run(&mut self) -> Result<(), Failure> {
         self.directory.require_authority()?;
-        let kept = if self.args.new_password { None } else { self.directory.client_password(&self.args.name)? };
+        let kept = if self.request.new_password { None } else { self.directory.client_password(self.request.name)? };
         let deadline = Deadline::after(CLUSTER_TIMEOUT);
-        let Some(config) = running else {
-            return match self.connect_from_outside(source, deadline).await {
+        let Some(config) = self.running.clone() else {
+            return match self.connect_from_outside(deadline).await {
                 Ok((config, broker)) => self.create(&config, broker, kept).await,
                 Err(why) => self.only_write(kept, &format!("this machine is no node, and {why}")),
             };
@@ -160,17 +129,13 @@ impl Application<'_, '_> {
     }
 
     /// Logs in with the first broker's bundle. The firewall may admit this machine to no controller.
-    async fn connect_from_outside(
-        &self,
-        source: &Source,
-        deadline: Deadline,
-    ) -> Result<(Config, BrokerClient), String> {
+    async fn connect_from_outside(&self, deadline: Deadline) -> Result<(Config, BrokerClient), String> {
         // Only a node knows whether ZooKeeper would hide the user's keys.
         if self.first.uses_zookeeper() || !self.first.security.enabled {
             return Err("cannot tell whether the cluster is secured".to_owned());
         }
         let name = self.first.this_node().name.as_str();
-        let source = Source { node: Some(name.to_owned()), ..source.clone() };
+        let source = Source { node: Some(name.to_owned()), ..self.source.clone() };
         let config = config::load_with_bundle(&source, &self.directory.path.join(name));
         let config = config.map_err(|_| format!("cannot use the bundle of {name}"))?;
         let broker = connect_to_any(&config, deadline, |_| true).await?;
@@ -184,37 +149,33 @@ impl Application<'_, '_> {
             "\nKafka is not changed, because {why}.\nCreate the user, and give it rights. If it exists, the first \
              command sets its password to that of the files:\n{commands}"
         ));
-        if self.args.new_password {
-            let text = "only the files have the new password; run the first command before the application gets them";
-            return Err(Failure(Exit::TryLater, text.to_owned()));
+        if self.request.new_password {
+            return Err(Failure::OnlyInFiles);
         }
         Ok(())
     }
 
     async fn create(&mut self, config: &Config, mut broker: BrokerClient, kept: Option<String>) -> Result<(), Failure> {
-        let ClientArgs { name, topics, groups, new_password, .. } = self.args;
+        let Request { name, topics, groups, new_password, .. } = self.request;
         let cluster = broker.metadata(Some(&[]), CLUSTER_TIMEOUT).await.map_err(unavailable)?;
         if !config.uses_controllers() {
             let address = cluster.controller_address().ok_or_else(|| unavailable("no controller is active"))?;
             broker = broker.connector().client(address);
         }
-        let exists = match users::in_zookeeper(config, std::slice::from_ref(name)).await {
+        let exists = match users::in_zookeeper(config, &[name.to_owned()]).await {
             Some(found) => !found.map_err(unavailable)?.is_empty(),
             None => match broker.scram_users(CLUSTER_TIMEOUT).await {
-                Ok(all) => all.contains(name),
+                Ok(all) => all.iter().any(|user| user == name),
                 Err(error) if lacks_request(&error) => return self.only_write(kept, "it has no request for users"),
                 Err(error) => return Err(unavailable(error)),
             },
         };
-        let Some(choice) = Password::choose(exists, kept.is_some(), *new_password) else {
-            return Err(Failure(
-                Exit::No,
-                format!(
-                    "the user {name} exists, but {} does not; to replace its password, add --new-password; to give it \
+        let Some(choice) = Password::choose(exists, kept.is_some(), new_password) else {
+            return Err(Failure::Failed(format!(
+                "the user {name} exists, but {} does not; to replace its password, add --new-password; to give it \
                      only more rights, use kafka-acls.sh",
-                    self.directory.client_files(name).java.display()
-                ),
-            ));
+                self.directory.client_files(name).java.display()
+            )));
         };
         if let (Password::Unchanged, Some(password)) = (choice, &kept) {
             self.require_login(config, broker.address(), password).await?;
@@ -223,7 +184,7 @@ impl Application<'_, '_> {
         // The files come first, so that Kafka never has a password that is stored nowhere.
         let password = self.write(kept)?;
         let failed = |what: &str, error: KafkaError| {
-            Failure(Exit::No, format!("cannot {what}: {error}; run the same command again"))
+            Failure::Failed(format!("cannot {what}: {error}; run the same command again"))
         };
         let left_because = match choice {
             Password::Unchanged => None,
@@ -262,14 +223,14 @@ impl Application<'_, '_> {
 
     /// Fails if Kafka has another password than the files. It may have got theirs only a moment ago.
     async fn require_login(&self, config: &Config, address: &str, password: &str) -> Result<(), Failure> {
-        let name = &self.args.name;
+        let name = self.request.name;
         let attempts =
             poll(Deadline::after(SPREADING / 4), PAUSE, async || log_in(config, address, name, password).await);
         attempts.await.map_err(|error| match error.kind {
             KafkaErrorKind::NoConnection(NoConnection::Access(_)) => {
                 let file = self.directory.client_files(name).java;
                 let text = format!("the user {name} has another password than {}", file.display());
-                Failure(Exit::No, format!("{text}; to replace both, add --new-password"))
+                Failure::Failed(format!("{text}; to replace both, add --new-password"))
             }
             _ => unavailable(error),
         })
@@ -284,7 +245,7 @@ impl Application<'_, '_> {
         password: Option<&str>,
         permissions: &[Permission<'_>],
     ) -> Result<(), Failure> {
-        let (name, address) = (&self.args.name, broker.address().to_owned());
+        let (name, address) = (self.request.name, broker.address().to_owned());
         if broker.connect(CLUSTER_TIMEOUT).await.is_err() {
             return Ok(());
         }
@@ -296,7 +257,7 @@ impl Application<'_, '_> {
             log_in(config, &address, name, password).await.map_err(|error| error.to_string())
         });
         let late = |why| format!("{address} does not admit {name} yet: {why}; see kafka-node why");
-        waited.await.map_err(|why| Failure(Exit::No, late(why)))
+        waited.await.map_err(|why| Failure::Failed(late(why)))
     }
 
     /// Returns the password.
@@ -307,10 +268,13 @@ impl Application<'_, '_> {
             let secured = node.listeners.iter().find(|it| it.protocol == "SASL_SSL" && it.advertised.port == port);
             secured.map_or_else(|| format!("{}:{port}", node.address), |it| it.advertised.to_string())
         }));
-        let timeouts =
-            if self.args.producer { Timeouts::ForProducer } else { self.directory.client_timeouts(&self.args.name) };
-        let password = self.directory.write_client(&self.args.name, kept, &servers.join(","), timeouts)?;
-        let files = self.directory.client_files(&self.args.name);
+        let timeouts = if self.request.is_producer {
+            Timeouts::ForProducer
+        } else {
+            self.directory.client_timeouts(self.request.name)
+        };
+        let password = self.directory.write_client(self.request.name, kept, &servers.join(","), timeouts)?;
+        let files = self.directory.client_files(self.request.name);
         self.lines.push(format!(
             "The application needs one of these files. Each has the password, so keep it secret:\n  \
              Java:        {}\n  librdkafka:  {}\n  kcat -F:     {}, with the ca.pem that it names\n\
@@ -323,7 +287,7 @@ impl Application<'_, '_> {
     }
 
     fn user_command(&self) -> String {
-        let (config, name) = (self.first, &self.args.name);
+        let (config, name) = (self.first, self.request.name);
         let tool = match config.security.covers_zookeeper {
             true => format!(
                 "KAFKA_OPTS=-Djava.security.auth.login.config={} {} --zookeeper {}:{}{}",
@@ -345,7 +309,7 @@ impl Application<'_, '_> {
             [] => format!("{option} {example}"),
             _ => Vec::from_iter(names.iter().map(|name| format!("{option} {}", quoted(name)))).join(" "),
         };
-        let ClientArgs { name, topics, groups, .. } = self.args;
+        let Request { name, topics, groups, .. } = self.request;
         format!(
             "{} --add --allow-principal User:{name} --producer --idempotent --consumer {} {}",
             self.as_admin("kafka-acls.sh"),
@@ -393,7 +357,7 @@ fn lacks_request(error: &KafkaError) -> bool {
 }
 
 fn unavailable(why: impl ToString) -> Failure {
-    Failure(Exit::Unavailable, format!("nothing was changed: {}", why.to_string()))
+    Failure::Unavailable(why.to_string())
 }
 
 fn word(path: &Path) -> String {
