@@ -44,9 +44,9 @@ pub(super) fn child() -> Exit {
     block_on(async {
         let reply = match call.origin.as_running() {
             Ok(config) => answer(&config, call.request).await,
-            Err(error) => Reply::Failed(error.one_line().to_owned()),
+            Err(error) => Reply::failed(error.one_line()),
         };
-        print(&serde_json::to_string(&reply).unwrap_or_default());
+        print(reply.line());
         Exit::Yes
     })
 }
@@ -74,58 +74,55 @@ pub(super) fn write_back() -> Exit {
 async fn answer(config: &Config, request: Request) -> Reply {
     let (store, limit) = (Store::of(config), request.limit());
     let reply = match request {
-        Request::Safety { departure, .. } => {
+        Request::Safety { departure, reply, .. } => {
             let me = NodeIdentity::here(config, String::new()).ok();
             let verdict =
                 check_safety_for(&departure, config, &store, me.as_ref(), limit).await.json(&config.this_node().name);
             // The parser shortens the texts and replaces control characters: other machines wrote parts of them.
-            outcome_from_json(verdict.as_bytes()).map(Reply::Safety).map_err(|error| error.to_string())
+            reply.with(outcome_from_json(verdict.as_bytes()).map_err(|error| error.to_string()))
         }
-        Request::Failover => {
-            Ok(Reply::Failover(check_failover(config, &store, config.this_node().broker, limit).await))
+        Request::Failover(reply) => {
+            reply.with(Ok(check_failover(config, &store, config.this_node().broker, limit).await))
         }
-        Request::Takeover(name) => match config.nodes.iter().find(|node| node.name == name) {
-            Some(node) => Ok(Reply::Failover(check_failover(config, &store, node.broker, limit).await)),
-            None => Err(format!("the configuration has no node {name}")),
+        Request::Takeover(name, reply) => match config.nodes.iter().find(|node| node.name == name) {
+            Some(node) => reply.with(Ok(check_failover(config, &store, node.broker, limit).await)),
+            None => Reply::failed(&format!("the configuration has no node {name}")),
         },
-        Request::Others => Ok(Reply::Others(check_absence(config, &store, limit).await)),
-        Request::DiskTrial(trial) => disk_trial::is_slow(&config.paths.runtime_dir, &trial)
-            .map(|is_slow| Reply::DiskTried { is_slow })
-            .map_err(|it| it.to_string()),
-        Request::Shared { life, request } => {
-            let reply = fulfil(config, &store, life, request, limit).await;
-            reply.map(|reply| Reply::Shared(Box::new(reply), store.brokers()))
+        Request::Others(reply) => reply.with(Ok(check_absence(config, &store, limit).await)),
+        Request::DiskTrial(trial, reply) => {
+            reply.with(disk_trial::is_slow(&config.paths.runtime_dir, &trial).map_err(|error| error.to_string()))
         }
-        Request::Elect => elect_preferred(config, limit).await.map(Reply::Elected),
-        Request::Resign => match Topic::of(config).resign(limit).await {
-            Ok(successor) => Ok(Reply::Resigned(successor.map(|broker| broker.0))),
-            Err(error) => Err(error.to_string()),
-        },
-        Request::RestoreMinInsync { is_watchdog_off } => {
+        Request::Shared { life, request, reply } => {
+            let shared = fulfil(config, &store, life, request, limit).await;
+            reply.with(shared.map(|shared| (shared, store.brokers())))
+        }
+        Request::Elect(reply) => reply.with(elect_preferred(config, limit).await),
+        Request::Resign(reply) => {
+            let successor = Topic::of(config).resign(limit).await.map_err(|error| error.to_string());
+            reply.with(successor.map(|successor| successor.map(|broker| broker.0)))
+        }
+        Request::RestoreMinInsync { is_watchdog_off, reply } => {
             let mode = if is_watchdog_off { ActionMode::Reports } else { ActionMode::Acts };
-            min_insync::restore(config, mode).await.map(Reply::Restored)
+            reply.with(min_insync::restore(config, mode).await)
         }
-        Request::RemoveTemporarySettings => Ok(Reply::Removal(apply::temporary::remove_leftovers(config).await)),
-        Request::Space { replicas } => Ok(Reply::Space(brake::look(config, &store, replicas).await)),
-        Request::ChangeBrake(change) => brake::change(config, change).await.map(|()| Reply::BrakeChanged),
-        Request::ReadCluster => {
+        Request::RemoveTemporarySettings(reply) => reply.with(Ok(apply::temporary::remove_leftovers(config).await)),
+        Request::Space { replicas, reply } => reply.with(Ok(brake::look(config, &store, replicas).await)),
+        Request::ChangeBrake(change, reply) => reply.with(brake::change(config, change).await),
+        Request::ReadCluster(reply) => {
             let status = diagnosis::cluster::read(config, &store, true, limit).await;
-            Ok(Reply::Cluster(format!("{:#}", status.json())))
+            reply.with(Ok(format!("{:#}", status.json())))
         }
-        Request::ApplyWork { due } => apply::execute::work(config, &store, &due).await.map(Reply::Worked),
-        Request::Broker(question) => ask_directly(config, question).map(Reply::Broker),
-        Request::Recovery(inquiry) => inquire_directly(config, inquiry).map(Reply::Recovery),
-        Request::Release => Ok(Reply::Release(recall::from_cluster(config, limit).await)),
-        Request::Change => {
-            let doc = store.read::<ApplyDoc>(limit).await;
-            doc.map(|doc| Reply::Change(Box::new(doc))).map_err(|error| error.to_string())
-        }
-        Request::UpgradeWork { due } => execute::work::<ApplyDoc>(config, Some(&due)).await.map(Reply::Worked),
-        Request::Aftermath => aftermath::read(config, &store).await.map(Reply::Aftermath),
-        Request::TellHistory(question) => inquiry::tell(config, &store, question).await.map(|()| Reply::Told),
-        Request::RescueBrake => rescue::set_brake(config).await.map(|()| Reply::BrakeChanged),
-        Request::EndThrottle => catch_up::end(config).await.map(|()| Reply::BrakeChanged),
+        Request::ApplyWork { due, reply } => reply.with(apply::execute::work(config, &store, &due).await),
+        Request::Broker(question, reply) => reply.with(ask_directly(config, question)),
+        Request::Recovery(inquiry, reply) => reply.with(inquire_directly(config, inquiry)),
+        Request::Release(reply) => reply.with(Ok(recall::from_cluster(config, limit).await)),
+        Request::Change(reply) => reply.with(store.read::<ApplyDoc>(limit).await.map_err(|error| error.to_string())),
+        Request::UpgradeWork { due, reply } => reply.with(execute::work::<ApplyDoc>(config, Some(&due)).await),
+        Request::Aftermath(reply) => reply.with(aftermath::read(config, &store).await),
+        Request::TellHistory(question, reply) => reply.with(inquiry::tell(config, &store, question).await),
+        Request::RescueBrake(reply) => reply.with(rescue::set_brake(config).await),
+        Request::EndThrottle(reply) => reply.with(catch_up::end(config).await),
     };
     store.close().await;
-    reply.unwrap_or_else(Reply::Failed)
+    reply
 }

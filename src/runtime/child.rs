@@ -2,15 +2,16 @@
 //! the Kafka protocol allocates memory by lengths that it reads from the network, and a view of the whole cluster takes
 //! memory that a short-lived process returns when it exits. `cli::child` answers.
 //!
-//! The child reads a [`Call`] from stdin, with the supervisor's configuration, and prints a [`Reply`]. It never reads
-//! the configuration files. It is the program that the supervisor itself runs, even after a package update has replaced
-//! the file, so these types may change in any release.
+//! The child reads a [`Call`] from stdin, with the supervisor's configuration, and prints a [`Reply`] of the type
+//! that the request [`Expects`]. It never reads the configuration files. It is the program that the supervisor itself
+//! runs, even after a package update has replaced the file, so these types may change in any release.
 //!
 //! Effects: starts a process and waits for it.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,14 +21,16 @@ use std::time::Duration;
 use kafka_node_core::node::Removal;
 use kafka_node_core::space::look::Look;
 use kafka_node_core::space::watch::Change;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::document::ApplyDoc;
 use crate::apply::temporary::REMOVAL_LIMIT;
-use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, OTHER_REPLY, Question};
+use crate::cluster::preconditions::questions::{Answer, CLUSTER_LIMIT, Question};
 use crate::config::{Config, Origin, Running};
 use crate::jvm::started::save_brokers;
 use crate::machine::deadline::Deadline;
+use crate::machine::programs::ProgramOutput;
 use crate::machine::{background, disk_trial, programs};
 use crate::model::{
     ActionMode, Denial, Departure, DiskTrial, FailoverOutcome, Need, NodeName, OthersSeen, Release, SafetyOutcome,
@@ -47,88 +50,69 @@ use super::shared_documents::{SharedReply, SharedRequest, TOPIC_LIMIT};
 const COMMAND: &str = "child";
 /// The child is killed this long after the limit of its request. Until then it can name what did not respond.
 const MARGIN: Duration = Duration::from_secs(1);
+/// The first word of a [`Reply`]. JSON follows: the value, or the reason why there is none.
+const DONE: &str = "done ";
+const FAILED: &str = "failed ";
 
-/// What a child can do. A new request needs a limit, a [`Reply`], a method of [`Child`] and an arm in `cli::child`.
+/// What a child can do. A new request needs a limit and an arm in `cli::child`.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     /// The safety check. The supervisor chooses `limit`.
-    Safety { departure: Departure, limit: Duration },
+    Safety { departure: Departure, limit: Duration, reply: Expects<SafetyOutcome> },
     /// Check whether other brokers can take over from this node's broker.
-    Failover,
+    Failover(Expects<FailoverOutcome>),
     /// The failover check for the broker of another node.
-    Takeover(NodeName),
+    Takeover(NodeName, Expects<FailoverOutcome>),
     /// Find out how the cluster does without this node's broker.
-    Others,
+    Others(Expects<OthersSeen>),
     /// Try whether the disk of this directory is still slow.
-    DiskTrial(DiskTrial),
-    /// Change the shared documents in the topic, or read them during a migration. `life` identifies the supervisor's process.
-    Shared { life: String, request: SharedRequest },
-    /// Move leaders back to the preferred replicas.
-    Elect,
-    /// Let another broker lead the topic of the presences.
-    Resign,
-    /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered.
-    RestoreMinInsync { is_watchdog_off: bool },
+    DiskTrial(DiskTrial, Expects<bool>),
+    /// Change the shared documents in the topic, or read them during a migration. `life` identifies the supervisor's
+    /// process. The reply also has the addresses of the brokers that the child has seen.
+    Shared { life: String, request: SharedRequest, reply: Expects<(SharedReply, BTreeMap<i32, String>)> },
+    /// Move leaders back to the preferred replicas. The reply says how many partitions got a new leader.
+    Elect(Expects<usize>),
+    /// Let another broker lead the topic of the presences. The reply is the id of the new leader, if there is one.
+    Resign(Expects<Option<i32>>),
+    /// Restore the `min.insync.replicas` that `kafka-node recover` has lowered. The reply has the lines for the journal.
+    RestoreMinInsync { is_watchdog_off: bool, reply: Expects<Vec<String>> },
     /// Delete the temporary settings of the broker's earlier runs.
-    RemoveTemporarySettings,
+    RemoveTemporarySettings(Expects<Removal>),
     /// Read the cluster for the watch over the disks.
-    Space { replicas: bool },
+    Space { replicas: bool, reply: Expects<Look> },
     /// Change the brake for producers.
-    ChangeBrake(Change),
-    /// Read the cluster for the web page.
-    ReadCluster,
+    ChangeBrake(Change, Expects<()>),
+    /// Read the cluster for the web page. The reply is the output of `status --cluster --json`.
+    ReadCluster(Expects<String>),
     /// Do this node's next task in an upgrade of Kafka. `due` is the task whose time has come.
-    UpgradeWork { due: WorkTask },
+    UpgradeWork { due: WorkTask, reply: Expects<Outcome> },
     /// Answer `kafka-node apply`, or do this node's next task in its change.
-    ApplyWork { due: WorkTask },
+    ApplyWork { due: WorkTask, reply: Expects<Outcome> },
     /// Read which release the last upgrade has chosen for this node.
-    Release,
+    Release(Expects<Option<Release>>),
     /// Read the document of `kafka-node apply`.
-    Change,
+    Change(Expects<ApplyDoc>),
     /// Ask a broker for a check of this node.
-    Broker(Question),
+    Broker(Question, Expects<Answer>),
     /// Compare this node's disks with the cluster before a start.
-    Recovery(Inquiry),
+    Recovery(Inquiry, Expects<Report>),
     /// Set the brake through the quorum, before a rescued broker starts.
-    RescueBrake,
+    RescueBrake(Expects<()>),
     /// Remove the throttle of a rescue, if there is one.
-    EndThrottle,
+    EndThrottle(Expects<()>),
     /// Read what the other replicas did during a power cut of this node.
-    Aftermath,
+    Aftermath(Expects<Aftermath>),
     /// Write this node's answer to this question, or remove it.
-    TellHistory(Option<inquiry::Question>),
+    TellHistory(Option<inquiry::Question>, Expects<()>),
 }
 
+/// The type of the reply to a [`Request`]. The supervisor gets one only from [`Child::ask`], which parses a `T`, and the
+/// child needs it to print a value. So the compiler checks that both mean the same type.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Reply {
-    Safety(SafetyOutcome),
-    Failover(FailoverOutcome),
-    Others(OthersSeen),
-    DiskTried {
-        is_slow: bool,
-    },
-    /// With the addresses of the brokers that the child has seen.
-    Shared(Box<SharedReply>, BTreeMap<i32, String>),
-    /// How many partitions got a new leader.
-    Elected(usize),
-    /// The id of the new leader, if there is one.
-    Resigned(Option<i32>),
-    /// The lines for the journal.
-    Restored(Vec<String>),
-    Removal(Removal),
-    Space(Look),
-    BrakeChanged,
-    /// The output of `status --cluster --json`.
-    Cluster(String),
-    Worked(Outcome),
-    Release(Option<Release>),
-    Change(Box<ApplyDoc>),
-    Broker(Answer),
-    Recovery(Report),
-    Aftermath(Aftermath),
-    Told,
-    Failed(String),
-}
+pub struct Expects<T>(PhantomData<T>);
+
+/// The output of the child: one line.
+pub struct Reply(String);
 
 /// The input of the child.
 #[derive(Debug, Serialize, Deserialize)]
@@ -146,26 +130,49 @@ impl Request {
             Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
             Request::Shared { .. } => TOPIC_LIMIT,
             // With the margin, less than the time after which the supervisor takes the answer for lost.
-            Request::Failover | Request::Takeover(_) | Request::Others => Duration::from_secs(8),
-            Request::DiskTrial(_) => disk_trial::LIMIT,
+            Request::Failover(_) | Request::Takeover(..) | Request::Others(_) => Duration::from_secs(8),
+            Request::DiskTrial(..) => disk_trial::LIMIT,
             // If partitions are left after this time, the supervisor asks again.
-            Request::Elect => Duration::from_secs(6),
+            Request::Elect(_) => Duration::from_secs(6),
             // The active controller may be on the slow node.
-            Request::Resign => Duration::from_secs(20),
-            Request::Space { .. } | Request::ChangeBrake(_) => brake::LIMIT,
+            Request::Resign(_) => Duration::from_secs(20),
+            Request::Space { .. } | Request::ChangeBrake(..) => brake::LIMIT,
             Request::RestoreMinInsync { .. } => min_insync::LIMIT,
-            Request::RemoveTemporarySettings => REMOVAL_LIMIT,
-            Request::Broker(_) => CLUSTER_LIMIT,
-            Request::Recovery(_) => survey::LIMIT,
-            Request::Release | Request::Change => Duration::from_secs(12),
-            Request::ReadCluster => Duration::from_secs(20),
+            Request::RemoveTemporarySettings(_) => REMOVAL_LIMIT,
+            Request::Broker(..) => CLUSTER_LIMIT,
+            Request::Recovery(..) => survey::LIMIT,
+            Request::Release(_) | Request::Change(_) => Duration::from_secs(12),
+            Request::ReadCluster(_) => Duration::from_secs(20),
             // The class data archives of both JVMs take a minute on a busy node.
             Request::UpgradeWork { .. } | Request::ApplyWork { .. } => Duration::from_secs(900),
-            Request::EndThrottle => catch_up::LIMIT,
-            Request::RescueBrake => rescue::BRAKE_LIMIT,
-            Request::Aftermath => aftermath::LIMIT,
-            Request::TellHistory(_) => inquiry::PATIENCE,
+            Request::EndThrottle(_) => catch_up::LIMIT,
+            Request::RescueBrake(_) => rescue::BRAKE_LIMIT,
+            Request::Aftermath(_) => aftermath::LIMIT,
+            Request::TellHistory(..) => inquiry::PATIENCE,
         }
+    }
+}
+
+impl<T: Serialize> Expects<T> {
+    pub fn with(self, result: Result<T, String>) -> Reply {
+        match result {
+            Ok(value) => Reply::new(DONE, serde_json::to_string(&value)),
+            Err(reason) => Reply::failed(&reason),
+        }
+    }
+}
+
+impl Reply {
+    pub fn failed(reason: &str) -> Reply {
+        Reply::new(FAILED, serde_json::to_string(reason))
+    }
+
+    pub fn line(&self) -> &str {
+        &self.0
+    }
+
+    fn new(word: &str, json: serde_json::Result<String>) -> Reply {
+        Reply(json.map(|json| format!("{word}{json}")).unwrap_or_default())
     }
 }
 
@@ -204,176 +211,124 @@ impl Child {
 
     /// Whether this node can stop without harm to the cluster. Without an answer it cannot.
     pub(super) fn gate(&self, departure: Departure, limit: Duration) -> SafetyOutcome {
-        match self.ask(Request::Safety { departure, limit }) {
-            Reply::Safety(outcome) => outcome,
-            other => SafetyOutcome::Denied(vec![Denial::ViewUnread { what: other.failure() }.message()]),
-        }
+        self.ask(|reply| Request::Safety { departure, limit, reply })
+            .unwrap_or_else(|what| SafetyOutcome::Denied(vec![Denial::ViewUnread { what }.message()]))
     }
 
     /// Whether other brokers can take over from the broker `of` that node, or else of this one. Without an answer they
     /// cannot.
     pub(super) fn failover(&self, of: Option<NodeName>) -> FailoverOutcome {
-        match self.ask(of.map_or(Request::Failover, Request::Takeover)) {
-            Reply::Failover(outcome) => outcome,
-            other => FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what: other.failure() }.message()]),
-        }
+        let request = |reply| match of {
+            Some(node) => Request::Takeover(node, reply),
+            None => Request::Failover(reply),
+        };
+        self.ask(request).unwrap_or_else(|what| FailoverOutcome::Unsafe(vec![Denial::ViewUnread { what }.message()]))
     }
 
     pub(super) fn others(&self) -> OthersSeen {
-        match self.ask(Request::Others) {
-            Reply::Others(seen) => seen,
-            other => Need::Unread(other.failure()).into(),
-        }
+        self.ask(Request::Others).unwrap_or_else(|reason| Need::Unread(reason).into())
     }
 
     /// A trial that fails at once proves nothing. The broker then judges the disk itself, and may have others.
     pub(super) fn is_disk_slow(&self, trial: DiskTrial) -> bool {
         let deadline = Deadline::after(disk_trial::LIMIT);
-        match self.ask(Request::DiskTrial(trial)) {
-            Reply::DiskTried { is_slow } => is_slow,
-            _ => deadline.is_over(),
-        }
+        self.ask(|reply| Request::DiskTrial(trial, reply)).unwrap_or_else(|_| deadline.is_over())
     }
 
     pub(super) fn shared(&self, life: String, request: SharedRequest) -> Result<SharedReply, String> {
-        match self.ask(Request::Shared { life, request }) {
-            Reply::Shared(reply, brokers) => {
-                self.remember(brokers);
-                Ok(*reply)
-            }
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn tell_history(&self, question: Option<inquiry::Question>) -> Result<(), String> {
-        match self.ask(Request::TellHistory(question)) {
-            Reply::Told => Ok(()),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn elect(&self) -> Result<usize, String> {
-        match self.ask(Request::Elect) {
-            Reply::Elected(moved) => Ok(moved),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn resign(&self) -> Result<Option<i32>, String> {
-        match self.ask(Request::Resign) {
-            Reply::Resigned(successor) => Ok(successor),
-            other => Err(other.failure()),
-        }
+        let (reply, brokers) = self.ask(|reply| Request::Shared { life, request, reply })?;
+        self.remember(brokers);
+        Ok(reply)
     }
 
     pub(super) fn restore_min_insync(&self, mode: ActionMode) -> Result<Vec<String>, String> {
-        match self.ask(Request::RestoreMinInsync { is_watchdog_off: mode == ActionMode::Reports }) {
-            Reply::Restored(lines) => Ok(lines),
-            other => Err(other.failure()),
-        }
+        self.ask(|reply| Request::RestoreMinInsync { is_watchdog_off: mode == ActionMode::Reports, reply })
     }
 
     pub(super) fn remove_temporary_settings(&self) -> Removal {
-        match self.ask(Request::RemoveTemporarySettings) {
-            Reply::Removal(removal) => removal,
-            other => Removal::Unread(other.failure()),
-        }
+        self.ask(Request::RemoveTemporarySettings).unwrap_or_else(Removal::Unread)
     }
 
     pub(super) fn look_at_space(&self, replicas: bool) -> Look {
-        match self.ask(Request::Space { replicas }) {
-            Reply::Space(look) => look,
-            other => Look { quotas: Err(other.failure()), peers: None, replicas: None },
-        }
+        let unread = |reason| Look { quotas: Err(reason), peers: None, replicas: None };
+        self.ask(|reply| Request::Space { replicas, reply }).unwrap_or_else(unread)
     }
 
-    pub(super) fn change_brake(&self, change: Change) -> Result<(), String> {
-        match self.ask(Request::ChangeBrake(change)) {
-            Reply::BrakeChanged => Ok(()),
-            other => Err(other.failure()),
-        }
+    /// The error says why the child has failed, or that it did not start, hung, or printed no reply.
+    pub(super) fn ask<T: DeserializeOwned>(&self, request: impl FnOnce(Expects<T>) -> Request) -> Result<T, String> {
+        parse(&self.run(request(Expects(PhantomData)))?)
     }
 
-    pub(super) fn end_throttle(&self) -> Result<(), String> {
-        match self.ask(Request::EndThrottle) {
-            Reply::BrakeChanged => Ok(()),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn read_aftermath(&self) -> Result<Aftermath, String> {
-        match self.ask(Request::Aftermath) {
-            Reply::Aftermath(aftermath) => Ok(aftermath),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn read_cluster(&self) -> Result<String, String> {
-        match self.ask(Request::ReadCluster) {
-            Reply::Cluster(json) => Ok(json),
-            other => Err(other.failure()),
-        }
-    }
-
-    pub(super) fn work(&self, request: Request) -> Result<Outcome, String> {
-        match self.ask(request) {
-            Reply::Worked(outcome) => Ok(outcome),
-            other => Err(other.failure()),
-        }
-    }
-
-    fn ask(&self, request: Request) -> Reply {
-        let origin = self.origin().clone();
-        run(&Call { origin, request }).unwrap_or_else(Reply::Failed)
-    }
-}
-
-impl Reply {
-    /// Why this is not the reply that was asked for.
-    fn failure(self) -> String {
-        if let Reply::Failed(reason) = self { reason } else { OTHER_REPLY.to_owned() }
+    fn run(&self, request: Request) -> Result<ProgramOutput, String> {
+        let call = Call { origin: self.origin().clone(), request };
+        let input = serde_json::to_string(&call).map_err(|error| error.to_string())?;
+        let mut command = Command::new("/proc/self/exe");
+        // The child must not send notifications to systemd in the name of the unit.
+        command.arg0("kafka-node").arg(COMMAND).env_remove("NOTIFY_SOCKET");
+        programs::run_as("kafka-node child", &mut command, &input, call.request.limit() + MARGIN)
     }
 }
 
 /// The release that the cluster's last upgrade has chosen for this node; `None` if it is not known.
 pub fn release_by_cluster(config: &Config) -> Option<Release> {
-    if let Reply::Release(release) = Child::of(config).ask(Request::Release) { release } else { None }
+    Child::of(config).ask(Request::Release).ok().flatten()
 }
 
 /// The document of `kafka-node apply`; `None` if it cannot be read.
 pub fn change_by_cluster(config: &Config) -> Option<ApplyDoc> {
-    if let Reply::Change(doc) = Child::of(config).ask(Request::Change) { Some(*doc) } else { None }
+    Child::of(config).ask(Request::Change).ok()
 }
 
 /// Lets a child ask a broker of `config`. A child that fails or cannot start counts as a cluster that does not respond.
 pub fn ask_in_child(config: &Config, question: Question) -> Result<Answer, String> {
-    match Child::of(config).ask(Request::Broker(question)) {
-        Reply::Broker(answer) => Ok(answer),
-        other => Err(other.failure()),
-    }
+    Child::of(config).ask(|reply| Request::Broker(question, reply))
 }
 
 /// Lets a child read the disks and the cluster of `config`.
 pub(super) fn inquire_in_child(config: &Config, inquiry: Inquiry) -> Result<Report, String> {
-    match Child::of(config).ask(Request::Recovery(inquiry)) {
-        Reply::Recovery(report) => Ok(report),
-        other => Err(other.failure()),
-    }
+    Child::of(config).ask(|reply| Request::Recovery(inquiry, reply))
 }
 
 /// Lets a child set the brake through the quorum of `config`.
 pub(super) fn brake_in_child(config: &Config) -> Result<(), String> {
-    match Child::of(config).ask(Request::RescueBrake) {
-        Reply::BrakeChanged => Ok(()),
-        other => Err(other.failure()),
-    }
+    Child::of(config).ask(Request::RescueBrake)
 }
 
-fn run(call: &Call) -> Result<Reply, String> {
-    let input = serde_json::to_string(call).map_err(|error| error.to_string())?;
-    let mut command = Command::new("/proc/self/exe");
-    // The child must not send notifications to systemd in the name of the unit.
-    command.arg0("kafka-node").arg(COMMAND).env_remove("NOTIFY_SOCKET");
-    let output = programs::run_as("kafka-node child", &mut command, &input, call.request.limit() + MARGIN)?;
-    serde_json::from_slice(output.out.lines().next_back().unwrap_or_default().as_bytes()).map_err(|_| output.summary())
+fn parse<T: DeserializeOwned>(output: &ProgramOutput) -> Result<T, String> {
+    serde_json::from_slice(value_in(output)?).map_err(|_| output.summary())
+}
+
+/// The JSON of the value in the last line.
+fn value_in(output: &ProgramOutput) -> Result<&[u8], String> {
+    let line = output.out.lines().next_back().unwrap_or_default();
+    if let Some(json) = line.strip_prefix(DONE) {
+        return Ok(json.as_bytes());
+    }
+    let reason = line.strip_prefix(FAILED).and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
+    Err(reason.unwrap_or_else(|| output.summary()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(out: &str) -> Result<Option<i32>, String> {
+        parse(&ProgramOutput { code: Some(1), out: out.to_owned(), err: String::new() })
+    }
+
+    #[test]
+    fn the_last_line_of_a_child_has_its_value_or_its_reason() {
+        for result in [Ok(Some(2)), Ok(None), Err("no leader\ndone 3".to_owned())] {
+            let reply = Expects(PhantomData).with(result.clone());
+            assert_eq!(parsed(&format!("done 1\n{}\n", reply.line())), result);
+        }
+    }
+
+    #[test]
+    fn other_output_of_a_child_is_a_failure() {
+        assert_eq!(parsed(""), Err("exit code 1".to_owned()));
+        for garbage in ["2", "null", "done", "done \"2\"", "done 2 3", "failed 2", "failed \"cut"] {
+            assert_eq!(parsed(garbage), Err(format!("exit code 1: {garbage}")));
+        }
+    }
 }

@@ -17,7 +17,7 @@ use crate::model::{ActionMode, Automatic, ChangeSeen, UpgradeSeen, WorkTask};
 use crate::workflow::follower::{self, Effect};
 use crate::workflow::worker::Outcome;
 
-use super::child::{Child, Request};
+use super::child::{Child, Expects, Request};
 use super::signal;
 
 /// What a supervisor knows of work in stages.
@@ -27,7 +27,7 @@ pub(super) trait Followed: Clone + Send + 'static {
 
     fn task(&mut self) -> &mut Option<WorkTask>;
 
-    fn request(due: WorkTask) -> Request;
+    fn request(due: WorkTask, reply: Expects<Outcome>) -> Request;
 }
 
 impl Followed for UpgradeSeen {
@@ -37,8 +37,8 @@ impl Followed for UpgradeSeen {
         &mut self.task
     }
 
-    fn request(due: WorkTask) -> Request {
-        Request::UpgradeWork { due }
+    fn request(due: WorkTask, reply: Expects<Outcome>) -> Request {
+        Request::UpgradeWork { due, reply }
     }
 }
 
@@ -49,8 +49,8 @@ impl Followed for ChangeSeen {
         &mut self.task
     }
 
-    fn request(due: WorkTask) -> Request {
-        Request::ApplyWork { due }
+    fn request(due: WorkTask, reply: Expects<Outcome>) -> Request {
+        Request::ApplyWork { due, reply }
     }
 }
 
@@ -103,7 +103,7 @@ impl<W: Followed> Follower<W> {
     fn begin(self: &Arc<Follower<W>>, due: Option<WorkTask>) {
         let Some(task) = due else { return };
         let follower = Arc::clone(self);
-        let work = move || follower.finish(follower.child.work(W::request(task)));
+        let work = move || follower.finish(follower.child.ask(|reply| W::request(task, reply)));
         // Not a thread of the runtime: the supervisor would wait for it when it exits.
         if let Err(error) = thread::Builder::new().name("stage".to_owned()).spawn(work) {
             self.finish(Err(format!("cannot start a thread: {error}")));

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::machine::background::spawn_blocking;
 use crate::report::inquiry::{PATIENCE, Question};
 
-use super::child::Child;
+use super::child::{Child, Request};
 
 /// Returns where to send each question. One child runs at a time, and answers the latest one. The task ends
 /// with the sender.
@@ -33,7 +33,7 @@ pub(super) fn serve(child: Child) -> watch::Sender<Question> {
 
 async fn tell(child: &Child, question: Option<Question>) {
     let child = child.clone();
-    if let Ok(Err(error)) = spawn_blocking(move || child.tell_history(question)).await {
+    if let Ok(Err(error)) = spawn_blocking(move || child.ask(|reply| Request::TellHistory(question, reply))).await {
         tracing::info!("cannot tell the history of this node to a command on another one: {error}");
     }
 }

@@ -44,7 +44,7 @@ use crate::report::figures::ResponseTimes;
 use crate::supervisor::{Event, PROBE_LIMIT, Probe};
 
 use super::before_start::{Guards, Preflight};
-use super::child::Child;
+use super::child::{Child, Request};
 use super::directories::FailedDirectories;
 use super::disks;
 use super::event_loop::{Before, SuccessorCheck};
@@ -430,7 +430,7 @@ impl Probes {
 
 /// Moves leaderships back to the preferred replicas and logs the result. Returns whether any moved. Blocks.
 fn elect(child: &Child, journal: &Journal) -> bool {
-    let (severity, text) = match child.elect() {
+    let (severity, text) = match child.ask(Request::Elect) {
         Ok(0) => {
             journal.say(Priority::Debug, "the preferred leader election changed no leader");
             return false;

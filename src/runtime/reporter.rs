@@ -34,7 +34,7 @@ use crate::report::status::{EventReport, NodeReport, StatusReport, TroubleReport
 use crate::supervisor::NodeView;
 use crate::write_back::cut::Missing;
 
-use super::child::Child;
+use super::child::{Child, Request};
 use super::signal::Signals;
 use super::systemd::Notifier;
 
@@ -83,7 +83,12 @@ impl Reporter {
         let listen = plan.config.http.listen.clone();
         let child = Child::of(&plan.config);
         let reader = child.clone();
-        tokio::spawn(http::serve(listen, sender.clone(), journal.clone(), Box::new(move || reader.read_cluster())));
+        tokio::spawn(http::serve(
+            listen,
+            sender.clone(),
+            journal.clone(),
+            Box::new(move || reader.ask(Request::ReadCluster)),
+        ));
         tokio::spawn(control.serve(sender));
         // The ticks stay in step with the probes, so that an idle node wakes up once for both.
         let clock = Clock::start();

@@ -17,7 +17,7 @@ use crate::model::{Moment, size};
 use crate::space::reserve::{self, Room};
 use crate::space::{preallocated, sample};
 
-use super::child::Child;
+use super::child::{Child, Request};
 use super::jobs::Results;
 
 pub(super) struct Machine<'a> {
@@ -60,7 +60,7 @@ impl Site for Machine<'_> {
     }
 
     fn change(&mut self, change: Change) -> Result<(), String> {
-        let result = self.flush_for_child().change_brake(change);
+        let result = self.flush_for_child().ask(|reply| Request::ChangeBrake(change, reply));
         tracing::debug!(?change, ?result, "changed the brake");
         result
     }
@@ -82,7 +82,7 @@ impl Site for Machine<'_> {
     }
 
     fn end_throttle(&mut self) -> Result<(), String> {
-        let result = self.flush_for_child().end_throttle();
+        let result = self.flush_for_child().ask(Request::EndThrottle);
         result.inspect_err(|error| tracing::debug!(%error, "cannot look for a rescue's throttle"))
     }
 

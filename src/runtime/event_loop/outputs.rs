@@ -14,6 +14,7 @@ use crate::model::Automatic;
 use crate::model::Priority;
 use crate::recover::min_insync::is_lowered;
 use crate::resources::sampler::Sampler;
+use crate::runtime::child::Request;
 use crate::runtime::jobs::Kind;
 use crate::runtime::space::Machine;
 use crate::runtime::write_back::WriterChild;
@@ -78,7 +79,7 @@ impl EventLoop {
                 results.add(Reading::LastRun(run));
             }),
             Job::ReadAftermath => {
-                self.jobs.run(kind, move |results| results.add(Reading::Aftermath(child.read_aftermath())))
+                self.jobs.run(kind, move |results| results.add(Reading::Aftermath(child.ask(Request::Aftermath))))
             }
             Job::NoteJudged => self.jobs.run(kind, move |_| last_run::note_judged(&plan.config.paths.state_dir)),
             Job::RestoreMinInsync(mode) => self.jobs.run(kind, move |results| {
@@ -89,7 +90,7 @@ impl EventLoop {
             Job::RemoveTemporarySettings => self.jobs.run(kind, move |results| {
                 results.add(Reading::TemporarySettings(child.remove_temporary_settings()));
             }),
-            Job::MovePresenceLeader => self.jobs.run(kind, move |_| match child.resign() {
+            Job::MovePresenceLeader => self.jobs.run(kind, move |_| match child.ask(Request::Resign) {
                 Ok(Some(broker)) => {
                     let text = format!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow");
                     deeds::acted(Automatic::MovePresenceLeader, text);
