@@ -27,7 +27,7 @@ use crate::machine::deadline::Deadline;
 use crate::machine::host::{HostRoot, uptime};
 use crate::machine::names;
 use crate::machine::{Fact, last_start, metadata_log, mounts, sockets};
-use crate::model::{Role, Roles};
+use crate::model::{Role, Roles, without_brackets};
 use crate::plan::{Plan, properties};
 
 use super::data_files::{ZooKeeperFiles, damaged_epochs, entries, file_defects, is_partition, name, not_partitions};
@@ -331,7 +331,7 @@ pub(crate) fn first(addresses: &[IpAddr]) -> Option<IpAddr> {
 
 /// The addresses of a host, or the error message of the resolver.
 pub(crate) fn resolve(host: &str) -> Fact<Vec<IpAddr>> {
-    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let bare = without_brackets(host);
     if bare.is_empty() {
         return Ok(vec![Ipv4Addr::UNSPECIFIED.into()]); // Kafka treats an empty host as the wildcard address
     }

@@ -13,6 +13,7 @@ use crate::cert::command::{Cluster, Listing};
 use crate::config::Source;
 use crate::config::security::{ADMIN_USER, NODE_USER};
 use crate::machine::programs::quoted;
+use crate::model::without_brackets;
 use crate::security::bundle::FILES;
 
 use super::Exit;
@@ -155,7 +156,7 @@ fn group(text: &str) -> Result<String, &'static str> {
 }
 
 fn host(text: &str) -> Result<String, &'static str> {
-    let name = ServerName::try_from(text.trim_matches(['[', ']', '.']));
+    let name = ServerName::try_from(without_brackets(text).trim_matches('.'));
     name.map(|it| it.to_str().to_ascii_lowercase()).or(Err("expected one host name or IP address, without a port"))
 }
 
@@ -227,7 +228,7 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, clu
         if written_in(&bundle) > 0 {
             // scp keeps the owner and the mode of a file that exists.
             let [from, to] = [&bundle, target].map(|it| quoted(&it.to_string_lossy()));
-            let bare = host.trim_matches(['[', ']']);
+            let bare = without_brackets(host);
             lines.extend(heading.take().map(str::to_owned));
             lines.push(match bundle == *target && cluster.is_this_machine(node) {
                 true => format!("  # {} is this machine, and has its bundle", node.name),

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::machine::programs::quoted;
+use crate::model::without_brackets;
 use crate::security::cluster_key;
 
 use super::DEFAULT_CONFIG;
@@ -27,6 +28,6 @@ pub(super) fn copy_command(path: &Path, address: &str, more: &[&Path]) -> String
     unpack += " && chmod 640";
     unpack.extend(of_group.into_iter().flatten().map(|name| format!(" {}", name.display())));
     // ssh refuses the brackets of an IPv6 address.
-    let host = address.trim_matches(['[', ']']);
+    let host = without_brackets(address);
     format!("tar -C {} -chf - {files} | ssh root@{host} {}", word(folder), quoted(&unpack))
 }

@@ -16,7 +16,7 @@ use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust
 use crate::config::{self, Config, Source};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::programs::quoted;
-use crate::model::{Objection, ObjectionCode, Priority};
+use crate::model::{Objection, ObjectionCode, Priority, without_brackets};
 use crate::security::cluster_key::{self, KeyFiles};
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::{CommandError, Documents, LongWork};
@@ -104,7 +104,7 @@ fn create(source: &Source, replaces: bool) -> Exit {
 fn other_hosts(config: &Config) -> Vec<String> {
     let others = config.nodes.iter().filter(|node| node.name != config.this_node().name);
     // ssh refuses the brackets of an IPv6 address.
-    others.map(|node| node.address.to_string().trim_matches(['[', ']']).to_owned()).collect()
+    others.map(|node| without_brackets(&node.address).to_owned()).collect()
 }
 
 /// Unlike scp, tar keeps the group.

@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 use crate::logs::lock;
 use crate::machine::clock::unix_seconds;
-use crate::model::{Accepted, PortClients};
+use crate::model::{Accepted, PortClients, without_brackets};
 
 /// From `Acceptor.assignNewConnection`, which is the same from Kafka 2.6 to 4.4.
 const ACCEPTED: &str = "Accepted connection from ";
@@ -43,7 +43,7 @@ impl AcceptorLog {
 /// The client's address and the broker's port. Java writes `NAME/ADDRESS:PORT`, and since 14 puts IPv6 in brackets.
 fn connection(text: &str) -> Option<(IpAddr, u16)> {
     let (client, rest) = text.split_once(ACCEPTED)?.1.split_once(" on ")?;
-    let client = client.split_once('/')?.1.rsplit_once(':')?.0.trim_matches(['[', ']']).split('%').next()?;
+    let client = without_brackets(client.split_once('/')?.1.rsplit_once(':')?.0).split('%').next()?;
     let port = rest.split_once(" and assigned it")?.0.rsplit_once(':')?.1;
     Some((client.parse::<IpAddr>().ok()?.to_canonical(), port.parse().ok()?))
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::config::Listener;
-use crate::model::Role;
+use crate::model::{Role, without_brackets};
 
 use super::access::{AccessError, Settings, StoreContent, StoreSettings};
 use super::chain::{self, Issuers, Side, Trust};
@@ -121,7 +121,7 @@ impl ListenerStores<'_> {
         // Clients have trust stores of their own, and may turn the check of names off.
         let for_own_clients = if self.listener.for_kafka_node { Harm::Connections } else { Harm::Unproven };
         let is_pinned = identity.is_pinned(trusted.unwrap_or_default());
-        let host = self.listener.advertised.host.trim_matches(['[', ']']);
+        let host = without_brackets(&self.listener.advertised.host);
         let host = (self.settings.checks_names() == Ok(true)).then_some(host);
         let trusted = trusted.filter(|trusted| !trusted.is_empty() || self.is_between_nodes());
         let trusted = trusted.map(|certificates| Trust { certificates, issuers: self.issuers });

@@ -5,19 +5,19 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::ToSocketAddrs;
 use std::time::Duration;
 
 use crate::config::{Config, Node};
 use crate::machine::host::{self, HostRoot};
 use crate::machine::programs::{Programs, SystemPrograms};
-use crate::model::Version;
+use crate::model::{Version, ip_address};
 
 const LIMIT: Duration = Duration::from_secs(3);
 
 /// The name for which this node's Kafka checks the certificate of the broker at `host`, if it is another. Blocks.
 pub(crate) fn checked_instead(config: &Config, host: &str) -> Option<String> {
-    let address: IpAddr = host.trim_matches(['[', ']']).parse().ok()?;
+    let address = ip_address(host)?;
     let release = host::facts(config, &HostRoot::machine()).ok()?.kafka.kafka?;
     let is_below = |fixed: &str| Version::of(&release) < Version::of(fixed);
     if !is_below("2.7.2") && (is_below("2.8.0") || !is_below("2.8.1")) {

@@ -2,9 +2,9 @@
 //! ZooKeeper ensemble. `properties` and `rules` build both.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::Ipv6Addr;
 
-use crate::model::{NodeName, Role};
+use crate::model::{NodeName, Role, ip_address, with_brackets, without_brackets};
 
 use super::valid::{Config, KafkaClient, Node, Property};
 
@@ -36,9 +36,8 @@ impl Endpoint {
 
     /// Whether the host means another machine on each node.
     pub fn is_local(&self) -> bool {
-        let address = self.host.trim_matches(['[', ']']).parse::<IpAddr>();
         let label = self.host.split('.').next().unwrap_or_default().to_ascii_lowercase();
-        address.is_ok_and(|address| address.to_canonical().is_loopback())
+        ip_address(&self.host).is_some_and(|address| address.to_canonical().is_loopback())
             || ["localhost", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"].contains(&label.as_str())
     }
 
@@ -46,9 +45,10 @@ impl Endpoint {
     pub(super) fn parse(text: &str) -> Option<Endpoint> {
         let (host, port) = text.rsplit_once(':')?;
         let port = port.parse().ok()?;
-        let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+        let bare = without_brackets(host);
         let is_valid = bare.chars().all(|c| c.is_ascii_alphanumeric() || "-%._:".contains(c));
-        let host = bare.parse::<Ipv6Addr>().map_or_else(|_| bare.to_owned(), |address| format!("[{address}]"));
+        let host =
+            bare.parse::<Ipv6Addr>().map_or_else(|_| bare.to_owned(), |address| with_brackets(&address.to_string()));
         (is_valid && port > 0).then_some(Endpoint { host, port })
     }
 }

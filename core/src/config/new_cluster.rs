@@ -3,9 +3,10 @@
 use std::fmt::Write;
 use std::net::IpAddr;
 
+use crate::model::ip_address;
+
 use super::REPORT_ONLY;
 use super::notation::{host, is_host_name};
-use super::this_node::ip;
 
 /// The releases that messages suggest: the latest tested ones with KRaft and with ZooKeeper.
 pub const KRAFT_RELEASE: &str = "4.4.0";
@@ -132,13 +133,13 @@ impl NewNode {
                 false => refuse(written, "give each machine as its host name, its IP address, or NAME=ADDRESS"),
             });
         };
-        let name = match (name, ip(&address)) {
+        let name = match (name, ip_address(&address)) {
             (_, Some(ip)) if ip.is_unspecified() || ip.is_multicast() => {
                 return Err(format!(
                     "{written} is not the address of one machine: give the address that clients connect to"
                 ));
             }
-            (Some(name), _) if !is_host_name(name) || ip(name).is_some() => {
+            (Some(name), _) if !is_host_name(name) || ip_address(name).is_some() => {
                 return Err(refuse(name, "NAME=ADDRESS begins with a name of letters, digits, hyphens and dots"));
             }
             (Some(name), _) => name.to_owned(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::de::{Deserialize, Deserializer, Error, IntoDeserializer};
 use toml::Value;
 
-use crate::model::{GIB, MIB, Role, Span, parse_size, systemd_span};
+use crate::model::{GIB, MIB, Role, Span, parse_size, systemd_span, with_brackets, without_brackets};
 
 use super::controller_listeners::ControllerListener;
 use super::endpoints::Ensemble;
@@ -333,9 +333,8 @@ pub(super) fn tcp_port(listen: &str) -> Option<u16> {
 
 /// A host name or an IP address without a port. An IPv6 address is returned in brackets, as `host:port` needs it.
 pub(super) fn host(text: &str) -> Option<String> {
-    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    if let Ok(address) = inner.unwrap_or(text).parse::<Ipv6Addr>() {
-        return Some(format!("[{address}]"));
+    if let Ok(address) = without_brackets(text).parse::<Ipv6Addr>() {
+        return Some(with_brackets(&address.to_string()));
     }
     let numbers = text.chars().all(|c| c.is_ascii_digit() || c == '.');
     (is_host_name(text) && (!numbers || text.parse::<Ipv4Addr>().is_ok())).then(|| text.to_owned())

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use crate::model::ip_address;
+
 use super::file::{ConfigError, Files};
 use super::valid::Node;
 
@@ -12,7 +14,7 @@ pub fn local_addresses(fib_trie: &str, if_inet6: &str) -> Vec<IpAddr> {
     let mut address = "";
     for line in fib_trie.lines() {
         address = line.split_once("|-- ").map_or(address, |(_, address)| address.trim());
-        found.extend(line.contains("host LOCAL").then(|| ip(address)).flatten());
+        found.extend(line.contains("host LOCAL").then(|| ip_address(address)).flatten());
     }
     for line in if_inet6.lines() {
         let digits = line.split_whitespace().next().and_then(|digits| u128::from_str_radix(digits, 16).ok());
@@ -38,15 +40,17 @@ pub(super) fn find(
         return named(name).ok_or_else(|| refuse(name, why));
     }
     // The first entry is the host name, even if it looks like an address.
-    let count = 1 + host_names.iter().skip(1).take_while(|name| ip(name).is_none()).count();
+    let count = 1 + host_names.iter().skip(1).take_while(|name| ip_address(name).is_none()).count();
     let names: Vec<&str> = host_names.iter().take(count).map(String::as_str).collect();
-    let addresses: Vec<IpAddr> = host_names.iter().skip(count).filter_map(|name| ip(name)).collect();
+    let addresses: Vec<IpAddr> = host_names.iter().skip(count).filter_map(|name| ip_address(name)).collect();
     let is_own = |host: &str| names.iter().any(|name| name.eq_ignore_ascii_case(host));
     // A machine in another domain, such as a clone for tests, is another machine.
     let has_domain = names.first().is_some_and(|name| name.trim_end_matches(".localdomain").contains('.'));
-    let has_own_label = |host: &str| !has_domain && ip(host).is_none() && host.split('.').next().is_some_and(is_own);
+    let has_own_label =
+        |host: &str| !has_domain && ip_address(host).is_none() && host.split('.').next().is_some_and(is_own);
     // Every machine has the loopback addresses, so they do not tell nodes apart.
-    let address_of = |node: &Node| ip(&node.address).filter(|address| nodes.len() == 1 || !address.is_loopback());
+    let address_of =
+        |node: &Node| ip_address(&node.address).filter(|address| nodes.len() == 1 || !address.is_loopback());
     names.iter().find_map(|name| named(name))
         .or_else(|| only(nodes, |node| is_own(&node.address)))
         .or_else(|| only(nodes, |node| has_own_label(node.name.as_str()) || has_own_label(&node.address)))
@@ -64,11 +68,6 @@ pub(super) fn find(
             error.is_of_machine = true;
             error
         })
-}
-
-/// The IP address in `host`, which may have the brackets of IPv6.
-pub(super) fn ip(host: &str) -> Option<IpAddr> {
-    host.trim_matches(['[', ']']).parse().ok()
 }
 
 /// The index of the node that `fits`, unless there are several.

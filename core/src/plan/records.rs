@@ -2,7 +2,7 @@
 //! first voters of a dynamic quorum. `features` and `membership::voters` call it.
 
 use crate::config::{Config, Node};
-use crate::model::DirectoryId;
+use crate::model::{DirectoryId, without_brackets};
 
 /// The snapshot with the first voters, in the directory of the metadata log.
 pub const FIRST_SNAPSHOT: &str = "00000000000000000000-0000000000.checkpoint";
@@ -27,7 +27,7 @@ impl Voter {
     /// The controller of `node`, with its metadata in `directory`.
     pub fn of(config: &Config, node: &Node, directory: DirectoryId) -> Voter {
         let listeners = config.controller.listeners().map(|(listener, port)| (listener.name.clone(), port)).collect();
-        Voter { id: node.controller, directory, host: node.address.trim_matches(['[', ']']).to_owned(), listeners }
+        Voter { id: node.controller, directory, host: without_brackets(&node.address).to_owned(), listeners }
     }
 
     /// The ids and the listeners, as both VotersRecord and AddRaftVoter have them.

@@ -8,7 +8,7 @@ use tokio_rustls::rustls::pki_types::{PrivateKeyDer, UnixTime};
 use x509_parser::extensions::GeneralName;
 
 use crate::config::{Listener, Node};
-use crate::model::date_and_time;
+use crate::model::{date_and_time, without_brackets};
 use crate::security::access::AccessError;
 use crate::security::chain::{self, Issuers, Trust};
 use crate::security::der::{OCTET_STRING, SEQUENCE, encode};
@@ -96,7 +96,7 @@ pub(super) fn names_of(node: &Node, more: &[String]) -> Vec<String> {
 fn hosts(node: &Node, counts: fn(&Listener) -> bool) -> impl Iterator<Item = String> {
     let advertised =
         node.listeners.iter().filter(move |it| !it.is_loopback && counts(it)).map(|it| &it.advertised.host);
-    advertised.chain([&node.address]).map(|host| host.trim_matches(['[', ']', '.']).to_ascii_lowercase())
+    advertised.chain([&node.address]).map(|host| without_brackets(host).trim_matches('.').to_ascii_lowercase())
 }
 
 pub(super) fn names_in(der: &Der) -> Vec<String> {

@@ -25,7 +25,7 @@ use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use crate::config::{CONTROLLER_MECHANISM, Config, Listener, Node, Property, pairs};
 use crate::machine::background::spawn_blocking;
 use crate::machine::sockets::is_served_by_stranger;
-use crate::model::Role;
+use crate::model::{Role, without_brackets};
 use crate::plan::properties;
 use crate::security::access::{Access, AccessError, LoginSettings, Settings, StoreSettings, TlsSettings};
 use crate::security::chain::{Issuers, Trust};
@@ -311,7 +311,7 @@ async fn shake_hands(
     certificate: &ClientCertificate,
 ) -> Result<Link, Failure> {
     let (host, _) = address.rsplit_once(':').unwrap_or((address, ""));
-    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+    let name = ServerName::try_from(without_brackets(host).to_owned());
     let name = name.map_err(|_| {
         AccessError::Settings(format!(
             "{host} is not a valid host name for a TLS certificate; correct it in the configuration"

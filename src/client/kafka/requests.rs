@@ -31,7 +31,7 @@ use kafka_protocol::records::{
 };
 
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, PartitionSeen};
+use crate::model::{BrokerId, PartitionSeen, with_brackets};
 
 use super::broker::{Api, BrokerClient, KafkaError, KafkaErrorKind};
 use super::compression::Codec;
@@ -150,10 +150,7 @@ impl BrokerClient {
             .with_topics(topics.map(|names| names.iter().map(topic).collect()))
             .with_allow_auto_topic_creation(false);
         let answer: api::MetadataResponse = self.call(METADATA, limit, &request).await?;
-        let address = |host: &StrBytes, port: i32| match host.contains(':') {
-            true => format!("[{}]:{port}", host.as_str()),
-            false => format!("{}:{port}", host.as_str()),
-        };
+        let address = |host: &StrBytes, port: i32| format!("{}:{port}", with_brackets(host.as_str()));
         let brokers = answer.brokers.iter().map(|b| (BrokerId(b.node_id.0), address(&b.host, b.port))).collect();
         let racks = answer.brokers.iter().filter_map(|b| Some((BrokerId(b.node_id.0), b.rack.as_ref()?.to_string())));
         let controller = some_broker(answer.controller_id.0);

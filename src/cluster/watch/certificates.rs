@@ -23,7 +23,7 @@ use crate::config::{Config, Endpoint, Listener, pairs};
 use crate::machine::background::{block_on, spawn_blocking};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::{self, HostRoot};
-use crate::model::{NodeName, Role};
+use crate::model::{NodeName, Role, without_brackets};
 use crate::security::access::{AccessError, Settings, StoreContent, StoreSettings};
 use crate::security::file::read_file;
 use crate::security::issuer_rule::IssuerRule;
@@ -350,7 +350,7 @@ pub(crate) fn served_by_nodes(configs: &[Config]) -> Vec<(NodeName, Vec<Certific
 async fn served(address: &str, identity: Option<&Identity>) -> Option<Vec<CertificateDer<'static>>> {
     let (client, shown) = tls::observer(identity).ok()?;
     let (host, _) = address.rsplit_once(':')?;
-    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()?;
+    let name = ServerName::try_from(without_brackets(host).to_owned()).ok()?;
     let handshake = async {
         let stream = dial::connect(address).await.ok()?;
         TlsConnector::from(Arc::new(client)).connect(name, stream).await.ok()

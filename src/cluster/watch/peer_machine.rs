@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use crate::client::connection::connector::{Connector, Target};
 use crate::config::{Config, Node};
 use crate::machine::names;
-use crate::model::MachineAnswer;
+use crate::model::{MachineAnswer, ip_address, without_brackets};
 
 /// The least time between two lookups of the name of a machine that does not respond.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl PeerMachine {
     }
 
     fn at(host: &str, port: Option<u16>, second_port: Option<u16>, connector: Connector) -> PeerMachine {
-        let addresses = host.trim_matches(['[', ']']).parse().into_iter().collect();
+        let addresses = ip_address(host).into_iter().collect();
         let state = Arc::new(Mutex::new(State { addresses, ..State::default() }));
         PeerMachine { host: host.to_owned(), port, second_port, connector, state }
     }
@@ -107,7 +107,7 @@ impl PeerMachine {
         }
         // A new machine may have replaced the old one.
         if state.lookup.as_ref().is_none_or(|(at, lookup)| lookup.is_finished() && at.elapsed() >= LOOKUP_INTERVAL) {
-            let (host, shared) = (self.host.trim_matches(['[', ']']).to_owned(), Arc::clone(&self.state));
+            let (host, shared) = (without_brackets(&self.host).to_owned(), Arc::clone(&self.state));
             let lookup = move || {
                 let found = names::look_up((host.as_str(), 0)).into_iter().flatten().map(|at| at.ip()).collect();
                 locked(&shared).note_lookup(found);

@@ -2,7 +2,7 @@
 //! only from that log, and needs a leader to change them.
 
 use crate::config::Config;
-use crate::model::{DirectoryId, Role, WaitReason};
+use crate::model::{DirectoryId, Role, WaitReason, without_brackets};
 
 /// A voter as the metadata log has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub fn obstacles(
     let moved = voters.iter().filter_map(|voter| {
         let node = config.nodes_with(Role::Controller).find(|node| node.controller == voter.id)?;
         let (host, port) = voter.endpoint.as_ref()?;
-        let (logged, configured) = (host.trim_matches(['[', ']']), node.address.trim_matches(['[', ']']));
+        let (logged, configured) = (without_brackets(host), without_brackets(&node.address));
         let is_same = *port == config.controller.port && (logged == configured || is_same_host(logged, configured));
         (!is_same).then(|| format!("{} at {host}:{port}", node.name))
     });

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use crate::config::{DEFAULT_PROTOCOLS, inter_broker_listener, protocol_in};
-use crate::model::Role;
+use crate::model::{Role, without_brackets};
 
 use super::draft::DraftNode;
 use super::{Effective, Import, NoteKind, Service, data, shown};
@@ -34,7 +34,7 @@ pub(super) fn host_for_brokers<'a>(file: &Effective, listeners: &'a str) -> Opti
 /// Splits `host:port`. An IPv6 address is returned without its brackets.
 pub(super) fn host_and_port(text: &str) -> Option<(&str, u16)> {
     let (host, port) = text.trim().rsplit_once(':')?;
-    Some((host.trim_start_matches('[').trim_end_matches(']'), port.parse().ok()?))
+    Some((without_brackets(host), port.parse().ok()?))
 }
 
 impl Import<'_> {

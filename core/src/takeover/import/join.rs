@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::config;
-use crate::model::Role;
+use crate::model::{Role, with_brackets};
 
 use super::broker::{LOOPBACK, replaced};
 use super::controller::{AS_BEFORE, AUTHORIZER, NOW_EFFECTIVE};
@@ -247,7 +247,7 @@ fn own_addresses(sources: &mut [NodeFile]) -> Vec<Note> {
     for (NodeFile { node, settings, .. }, own) in sources.iter_mut().zip(own_nodes) {
         let Some(own) = own else { continue };
         let shared = node.address().to_owned();
-        let host = if shared.contains(':') { format!("[{shared}]") } else { shared.clone() };
+        let host = with_brackets(&shared);
         let name = if own.name == node.name { "{name}" } else { &node.name };
         for (_, value) in settings.iter_mut().filter(|([.., line], _)| line.ends_with("listeners")) {
             *value = json!(value.as_str().unwrap_or_default().replace("{address}", &host).replace("{name}", name));

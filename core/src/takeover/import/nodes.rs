@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::config::{CONTROLLERS, HIDDEN, may_show};
-use crate::model::Role;
+use crate::model::{Role, without_brackets};
 use crate::plan::properties::parse;
 
 use super::broker::{LOOPBACK, host_and_port, host_for_brokers, hosts, is_wildcard};
@@ -386,7 +386,7 @@ impl Member {
         Ok(Member {
             text: format!("{key}={value}"),
             id: id.ok_or("N must be from 1 to 255")?,
-            host: host.trim().trim_matches(['[', ']']).to_owned(),
+            host: without_brackets(host.trim()).to_owned(),
             ports: (number(port)?, number(election)?),
             client: client.map(|client| number(client.rsplit(':').next().unwrap_or(client))).transpose()?,
             observer: is_kind("observer"),
