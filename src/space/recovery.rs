@@ -49,7 +49,7 @@ pub(crate) struct Start<'a> {
 /// What a supervisor remembers between the checks before one start.
 #[derive(Default)]
 pub(crate) struct RecoveryGuard {
-    /// By the first directory of each disk.
+    /// By one directory of each disk: the controller's, or else the first.
     looks: BTreeMap<PathBuf, Looks>,
     clock: Option<Clock>,
     /// The override has let the start pass.
@@ -61,7 +61,9 @@ impl RecoveryGuard {
     pub(crate) fn judge(&mut self, start: Start<'_>, logs: Logs) -> Option<Finding> {
         let clock = *self.clock.get_or_insert_with(Clock::start);
         let finding = start.tight_disks(logs).into_iter().find_map(|(disk, need)| {
-            let directory = disk.directories.first()?;
+            // Both kinds of `Logs` know the controller's directory, so they share the second that a trend takes.
+            let of_controller = start.controller_directory().filter(|it| disk.directories.contains(it));
+            let directory = of_controller.or(disk.directories.first())?;
             let looks = self.looks.entry(directory.clone()).or_default();
             looks.note(clock.now(), disk.room);
             if looks.lack(need).is_none() && !looks.show_trend() {
