@@ -118,7 +118,7 @@ fn unfinished_forecast() -> Vec<Finding> {
     vec![Finding::new(Weight::Note, "not-known", text, "")]
 }
 
-/// The warning if the files have an edit that deletes records, and nobody has put it into effect. Blocks.
+/// The warning if the files have an edit that deletes records and is not in effect yet. Blocks.
 pub(crate) fn deleting_edit(config: &Config) -> Option<Finding> {
     deleting_edit::warning(config).map(as_finding)
 }

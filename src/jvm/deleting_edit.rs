@@ -4,7 +4,7 @@
 //! | file | has | lasts |
 //! | --- | --- | --- |
 //! | `runtime_dir/edit-allowed` | what the next supervisor may load | until the service stops, so its absence shows a start |
-//! | `state_dir/edit-refused` | what `apply` has asked about, and nobody has confirmed | until it is confirmed or changed |
+//! | `state_dir/edit-refused` | what `apply` has asked about, without a confirmation | until it is confirmed or changed |
 //!
 //! Effects: reads, writes and removes these files; reads the records of the broker's runs.
 

@@ -64,11 +64,10 @@ pub struct Record {
 
 impl Record {
     pub fn of(plan: &Plan) -> Record {
-        let (texts, kept) = (plan.config.origin.texts(), Some(plan.config.origin.kept.clone()));
         Record {
-            texts,
+            texts: plan.config.origin.texts(),
             release: release(plan),
-            kept,
+            kept: Some(plan.config.origin.kept.clone()),
             failed: None,
             failed_texts: None,
             earlier: None,

@@ -2,7 +2,7 @@
 //!
 //! The broker keeps the properties of an edit that deletes records (`plan::deleting_edit`). A separate controller keeps
 //! `User:ANONYMOUS` among its super users if it last ran with that user: without a login on its listener, the nodes are that
-//! user, and would be locked out. No controller gets that user anew.
+//! user, and would be locked out. The user is never added to a controller that ran without it.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::WarningKind;
 use super::controller_properties::{ANONYMOUS, AUTHORIZER, SUPER_USERS, is_super_user};
 use super::valid::{Config, Node, Property, value};
 
-const OF_PROPERTY: &str = "the value of the last run, because the edit deletes records and nobody has confirmed it";
+const OF_PROPERTY: &str = "the value of the last run, because the edit deletes records and is not confirmed";
 const OF_ANONYMOUS: &str = "ANONYMOUS stays a super user as in the last run, because the nodes connect without a login";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -194,7 +194,7 @@ pub fn forecast(candidate: Candidate, survey: Survey) -> Option<Hold> {
         return None;
     }
     let hold = Memory::default().verdict(candidate, survey, Moment::ZERO).reason().cloned();
-    // That wait ends by itself.
+    // That wait ends without an operator.
     hold.filter(|hold| !matches!(hold.danger, Danger::Unanswered(_)))
 }
 

@@ -69,8 +69,10 @@ fn of_controller(config: &Config, patience: &mut Patience) -> Option<Finding> {
     let names = fs::read_dir(&log).ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
     let snapshot = names.filter_map(|name| LogEnd::of_snapshot(&name)).max().filter(|end| end.offset > 0)?;
     let own = snapshot.epoch.max(segments::log_end(&log).ok()?.epoch);
-    let (controllers, limits) = (Controller::all(config), patience.limits(LIMIT));
-    let (id, begun) = (config.this_node().controller, Instant::now());
+    let controllers = Controller::all(config);
+    let limits = patience.limits(LIMIT);
+    let id = config.this_node().controller;
+    let begun = Instant::now();
     let ask = async move || limits.ask_controllers(&controllers, Some(id)).await;
     let outcomes = block_on(Deadline::after(limits.beyond()), ask)?;
     let Some(serving) = quorum::active(&outcomes).map(|quorum| quorum.epoch) else {
@@ -107,7 +109,8 @@ fn find(config: &Config, role: Role, patience: &mut Patience) -> Option<LeftOut>
     if let Some(known) = remembered(config).filter(|(epoch, _)| *epoch == own) {
         return Some(known);
     }
-    let (limits, begun) = (patience.limits(LIMIT), Instant::now());
+    let limits = patience.limits(LIMIT);
+    let begun = Instant::now();
     let requests = Vec::from_iter(config.other_voters().map(|server| {
         let name = server.name.clone();
         let address = server.at.to_string();
@@ -117,7 +120,8 @@ fn find(config: &Config, role: Role, patience: &mut Patience) -> Option<LeftOut>
             reply.ok().map(|(answer, zxid)| Reply { node: name, answer, epoch: zxid.map(|zxid| zxid >> 32) })
         }
     }));
-    let (others, deadline) = (requests.len(), Deadline::after(limits.beyond()));
+    let others = requests.len();
+    let deadline = Deadline::after(limits.beyond());
     let replies = block_on(deadline, async move || collect(JoinSet::from_iter(requests), deadline).await)?;
     if replies.len() < others && replies.iter().all(|reply| reply.epoch.is_none()) {
         note_if_late(begun, patience);
@@ -136,7 +140,8 @@ struct Reply {
 
 /// Awaits the other servers, but no slow one once there is a quorum, or one would form with this server.
 async fn collect(mut requests: JoinSet<Option<Reply>>, mut until: Deadline) -> Vec<Reply> {
-    let (members, mut replies) = (requests.len() + 1, Vec::new());
+    let members = requests.len() + 1;
+    let mut replies = Vec::new();
     while let Ok(Some(result)) = timeout_at(until.into(), requests.join_next()).await {
         replies.extend(result.ok().flatten());
         let electing = replies.iter().filter(|reply| reply.answer == QuorumAnswer::NotServing).count();
