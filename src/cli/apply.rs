@@ -21,7 +21,7 @@ use crate::apply::securing::stages::way_back;
 use crate::apply::securing::users;
 use crate::apply::stage::Stage;
 use crate::apply::succession::behind_job;
-use crate::apply::unchecked::{Approval, WAY_ON};
+use crate::apply::unchecked::{self, WAY_ON};
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
@@ -36,11 +36,10 @@ use crate::model::ObjectionCode::{ScramSuperUser, SettingOverridden};
 use crate::model::{Objection, Role, parse_size, size};
 use crate::report::ask::{self, ControlError};
 use crate::workflow::CommandError;
+use crate::workflow::consent::{Consent, Step, Terminal, Verdict};
 
 use super::Exit;
-use super::common::{
-    agrees, confirm, confirm_irreversible, fail, is_interactive, log_change, now, print, user_and_node, with_store,
-};
+use super::common::{agrees, fail, log_change, now, print, require, terminal, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::key::{also_unproven, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
@@ -164,6 +163,36 @@ enum ApplyVerb {
     Reset(ResetArgs),
 }
 
+impl ApplyArgs {
+    pub(super) fn consent(&self, terminal: Terminal) -> Consent {
+        let &StartArgs { yes, dry_run, .. } = self.start();
+        let allow_irreversible = match self.verb {
+            Some(ApplyVerb::Abort { allow_irreversible }) => allow_irreversible,
+            _ => self.allow_irreversible,
+        };
+        Consent { terminal, yes, dry_run, allow_irreversible, reversible: self.reversible }
+    }
+
+    /// A job has these options after its verb.
+    fn start(&self) -> &StartArgs {
+        match &self.verb {
+            Some(ApplyVerb::ReplicationFactor { start, .. } | ApplyVerb::Balance(start)) => start,
+            _ => &self.start,
+        }
+    }
+
+    fn job(&self) -> Option<Job> {
+        match &self.verb {
+            Some(ApplyVerb::ReplicationFactor { factor, topic, .. }) => {
+                let topics = Vec::from_iter(BTreeSet::from_iter(topic).into_iter().cloned());
+                Some(Job::Raise { factor: usize::from(*factor), topics })
+            }
+            Some(ApplyVerb::Balance(_)) => Some(Job::Balance),
+            _ => None,
+        }
+    }
+}
+
 fn throttle(text: &str) -> Result<u64, String> {
     let bytes = parse_size(text).filter(|bytes| (1 << 10..=1 << 40).contains(bytes));
     bytes.ok_or_else(|| "expected bytes a second between 1k and 1t, e.g. 50m".to_owned())
@@ -174,15 +203,8 @@ fn is_stopped(config: &Config) -> bool {
 }
 
 pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
-    let (start, job) = match &args.verb {
-        Some(ApplyVerb::ReplicationFactor { factor, topic, start, .. }) => {
-            let topics = Vec::from_iter(BTreeSet::from_iter(topic).into_iter().cloned());
-            (start, Some(Job::Raise { factor: usize::from(*factor), topics }))
-        }
-        Some(ApplyVerb::Balance(start)) => (start, Some(Job::Balance)),
-        _ => (&args.start, None),
-    };
-    let first = match Opening::new(start.dry_run, start.yes, start.json) {
+    let consent = args.consent(terminal());
+    let first = match Opening::new(consent, args.start().json) {
         Ok(first) => first,
         Err(exit) => return exit,
     };
@@ -193,7 +215,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         let lenient = store.trusting(Trust::Any);
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
-                return begin(&command, args, start, job.clone(), &first).await.unwrap_or_else(|error| match error {
+                return begin(&command, args, consent, &first).await.unwrap_or_else(|error| match error {
                     CommandError::Unavailable(text) if is_stopped(config) => {
                         first.failed(&CommandError::Unavailable(format!("{text}\n  help: {NOT_STARTED}")))
                     }
@@ -220,12 +242,10 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
                 Err(error) => return first.failed(&error),
             },
             Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
-            Some(ApplyVerb::Abort { allow_irreversible }) => {
-                match may_abort(config, &lenient, *allow_irreversible).await {
-                    Ok(()) => (Order::Abort, None),
-                    Err(error) => return first.failed(&error),
-                }
-            }
+            Some(ApplyVerb::Abort { .. }) => match may_abort(config, &lenient, consent).await {
+                Ok(()) => (Order::Abort, None),
+                Err(error) => return first.failed(&error),
+            },
         };
         let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
         if let Err(error) = command.order(order, throttle).await {
@@ -238,15 +258,18 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
 }
 
 /// Fails if the way back from securing would delete users, unless the operator agrees to that.
-async fn may_abort(config: &Config, store: &Store, is_allowed: bool) -> Result<(), CommandError> {
+async fn may_abort(config: &Config, store: &Store, consent: Consent) -> Result<(), CommandError> {
     let doc = store.read::<ApplyDoc>(REQUEST_TIMEOUT).await.map_err(CommandError::unavailable)?;
     let stages = doc.change.map(|change| way_back(&change.flow)).unwrap_or_default();
     let losses = Vec::from_iter(users::lost_by(config, stages.iter()).await);
-    match Approval::of(&losses, !is_interactive(), is_allowed) {
-        Approval::Usual => Ok(()),
-        Approval::Ask if agrees(&format!("{}\ngo back?", listing(&losses))) => Ok(()),
-        Approval::Ask => Err(CommandError::Declined),
-        Approval::Refuse => {
+    if losses.is_empty() {
+        return Ok(());
+    }
+    match consent.to(Step::SideEffect) {
+        Verdict::Given => Ok(()),
+        Verdict::Ask if agrees(&format!("{}\ngo back?", listing(&losses))) => Ok(()),
+        Verdict::Ask => Err(CommandError::Declined),
+        Verdict::NoTerminal | Verdict::DryRun | Verdict::Refused => {
             let help =
                 "if this is intended, add --allow-irreversible; to stop the change for now: kafka-node apply pause";
             Err(CommandError::unchanged(Irreversible.because(format!("{}\n  help: {help}", listing(&losses)))))
@@ -291,14 +314,15 @@ fn before_closing(config: &Config, clients: &[String]) -> String {
 async fn begin(
     command: &Command<'_, Store, RealPlanner<'_>>,
     args: &ApplyArgs,
-    start: &StartArgs,
-    job: Option<Job>,
+    consent: Consent,
     first: &Opening,
 ) -> Result<Exit, CommandError> {
     let config = command.config;
+    let start = args.start();
+    let job = args.job();
     let tell = |text: &str| first.tell(text);
     let mut request = Request {
-        refuses_deletions: job.is_none() && !start.dry_run && !(start.yes && args.allow_irreversible),
+        refuses_deletions: job.is_none() && !consent.dry_run && consent.to(Step::Irreversible) != Verdict::Given,
         leave_empty: args.leave_empty,
         fill: Vec::new(),
         throttle: start.throttle,
@@ -318,7 +342,7 @@ async fn begin(
     require_key(config, command.documents).await?;
     tell("every node compares its configuration with what runs");
     // A person who is asked, or only looks, decides about a change that has failed or was aborted.
-    let retries = start.retry || !start.yes || start.dry_run;
+    let retries = start.retry || !consent.is_unattended();
     let mut idle = Exit::Yes;
     let mut refusals = Vec::new();
     let mut overridden = Overridden::default();
@@ -365,11 +389,10 @@ async fn begin(
             planned.together = args.together.most();
             planned.notes.extend(args.together.preview(config, brokers).await);
         }
-        let refuses_losses = args.reversible || (start.yes && !start.dry_run);
         // Without a stage no JVM gets the files.
         let losses = if planned.stages.is_empty() { &[][..] } else { &planned.irreversible };
-        let consent = Approval::of(losses, refuses_losses, args.allow_irreversible);
-        if consent == Approval::Refuse {
+        let doubts_losses = !losses.is_empty() && !consent.allow_irreversible;
+        if doubts_losses && consent.to(Step::Irreversible) == Verdict::Refused {
             planned.notes.iter().for_each(|note| tell(&format!("note: {note}")));
             let option = if args.reversible { "--reversible forbids this" } else { "--yes does not confirm this" };
             let text = format!("{option}\n{}\n  help: {}", listing(losses), irreversible::WAY_ON);
@@ -377,35 +400,36 @@ async fn begin(
         }
         let throttle = request.throttle_after(&before);
         tell(&describe(config, request.job.as_ref(), &planned, &overridden, throttle));
-        let approval = Approval::of(&planned.unchecked, start.yes, args.allow_unchecked);
+        let of_settings = unchecked::step(&planned.unchecked, args.allow_unchecked);
         if start.dry_run {
-            if consent != Approval::Usual {
+            if doubts_losses {
                 tell(&format!(
                     "note: apply --yes would stop, because this cannot be undone\n  help: {}",
                     irreversible::WAY_ON
                 ));
             }
-            if approval != Approval::Usual {
+            if of_settings == Step::Unchecked {
                 tell(&format!("note: apply --yes would stop, because settings were not checked\n  help: {WAY_ON}"));
             }
             break (planned, None);
         }
-        let question = match approval {
-            Approval::Usual if consent == Approval::Ask => "carry out these steps, although they cannot be undone?",
-            Approval::Usual => "carry out these steps?",
-            Approval::Ask => "carry out these steps, although Kafka has not checked the settings?",
-            Approval::Refuse => {
+        let question = match consent.to(of_settings) {
+            Verdict::Refused => {
                 let with_help = |it: Objection| Objection { text: format!("{}\n  help: {WAY_ON}", it.text), ..it };
                 let mut objections = planned.unchecked;
                 let last = objections.pop().map(with_help);
                 objections.extend(last);
                 return Err(CommandError::listing("cannot apply the configuration; nothing was changed", objections));
             }
+            _ if of_settings == Step::Unchecked => {
+                "carry out these steps, although Kafka has not checked the settings?"
+            }
+            _ if doubts_losses => "carry out these steps, although they cannot be undone?",
+            _ => "carry out these steps?",
         };
-        let confirm = if consent == Approval::Ask { confirm_irreversible } else { confirm };
-        if !start.yes
-            && !planned.stages.is_empty()
-            && let Err(exit) = confirm(question, first.unchanged())
+        let step = if doubts_losses { Step::Irreversible } else { of_settings };
+        if !planned.stages.is_empty()
+            && let Err(exit) = require(consent, step, question, first.unchanged())
         {
             return Ok(exit);
         }
@@ -422,7 +446,8 @@ async fn begin(
     let mut exit = match change.filter(|_| !start.dry_run) {
         Some((id, joined)) if !start.detach || joined.as_ref().is_some_and(|state| *state != RollState::Running) => {
             let screen = if start.json { Screen::silent() } else { Screen::new() };
-            let exit = follow(config, command.documents, Some(&id), start.yes && joined.is_some(), screen).await;
+            let exit =
+                follow(config, command.documents, Some(&id), consent.is_unattended() && joined.is_some(), screen).await;
             if exit == Exit::Yes && request.job.is_none() {
                 // After a change of the ports or logins this command may reach no broker. Then the plan's list stays.
                 let latest = read_lasting_overridden(config).await;

@@ -23,6 +23,7 @@ use crate::machine::host::as_root;
 use crate::model::Priority;
 use crate::report::ask;
 use crate::runtime::systemd::last_status;
+use crate::workflow::consent::{Consent, Step, Terminal, Verdict};
 
 use super::SourceArgs;
 use super::display::colour;
@@ -148,28 +149,35 @@ pub(super) fn forward_log_events() {
     });
 }
 
-/// Whether a person can see a question and answer it.
-pub(super) fn is_interactive() -> bool {
-    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+/// Where this command runs.
+pub(super) fn terminal() -> Terminal {
+    match (std::io::stdin().is_terminal(), std::io::stdout().is_terminal()) {
+        (false, _) => Terminal::Absent,
+        (true, false) => Terminal::InputOnly,
+        (true, true) => Terminal::Interactive,
+    }
 }
 
 /// Asks for confirmation. If the operator does not agree, prints `unchanged`, which says that nothing was changed, and
 /// returns the exit code.
 pub(super) fn confirm(question: &str, unchanged: &str) -> Result<(), Exit> {
-    confirm_or_name("--yes", question, unchanged)
+    require(Consent { terminal: terminal(), ..Consent::default() }, Step::Ordinary, question, unchanged)
 }
 
-/// As [`confirm`], for a step that cannot be undone.
-pub(super) fn confirm_irreversible(question: &str, unchanged: &str) -> Result<(), Exit> {
-    confirm_or_name("--yes --allow-irreversible", question, unchanged)
-}
-
-fn confirm_or_name(options: &str, question: &str, unchanged: &str) -> Result<(), Exit> {
-    if !std::io::stdin().is_terminal() {
-        let why = format!("there is no terminal to ask for confirmation; use {options}");
-        return Err(fail(Exit::Usage, &format!("{unchanged}: {why}")));
+/// As [`confirm`], but asks only if the options do not decide. A caller that can explain a refusal or a dry run does so
+/// before.
+pub(super) fn require(consent: Consent, step: Step, question: &str, unchanged: &str) -> Result<(), Exit> {
+    match consent.to(step) {
+        Verdict::Given => Ok(()),
+        Verdict::Ask if agrees(question) => Ok(()),
+        Verdict::NoTerminal => Err(lacks_terminal(step, unchanged)),
+        Verdict::Ask | Verdict::DryRun | Verdict::Refused => Err(fail(Exit::No, unchanged)),
     }
-    if agrees(question) { Ok(()) } else { Err(fail(Exit::No, unchanged)) }
+}
+
+/// Ends a command that cannot ask for the confirmation of `step`.
+pub(super) fn lacks_terminal(step: Step, unchanged: &str) -> Exit {
+    fail(Exit::Usage, &format!("{unchanged}: there is no terminal to ask for confirmation; use {}", step.options()))
 }
 
 /// Asks a question whose default is no. The caller knows that there is a terminal.

@@ -5,21 +5,13 @@
 
 use crate::apply::inquiry;
 use crate::apply::irreversible::{WAY_ON, listing};
-use crate::apply::unchecked::Approval;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::model::ObjectionCode::Irreversible;
 use crate::workflow::CommandError;
+use crate::workflow::consent::{Consent, Step, Verdict};
 
-use super::common::{agrees, is_interactive};
-
-/// The options of the command.
-#[derive(Clone, Copy)]
-pub(super) struct Consent {
-    pub dry_run: bool,
-    pub yes: bool,
-    pub allow_irreversible: bool,
-}
+use super::common::agrees;
 
 /// The result of [`examine`].
 #[derive(Default)]
@@ -39,24 +31,21 @@ pub(super) async fn examine(
 ) -> Result<Examined, CommandError> {
     let preview = inquiry::deletions(config, store).await;
     let losses = preview.sentences;
-    let approval = Approval::of(&losses, consent.yes || !is_interactive(), consent.allow_irreversible);
     if losses.is_empty() {
         let may_load = preview.is_complete || consent.allow_irreversible;
         return Ok(Examined { fingerprint: may_load.then(|| config.fingerprint.clone()), losses });
     }
     let text =
         format!("the nodes would load an edit of the configuration that is not in effect yet\n{}", listing(&losses));
-    match approval {
-        Approval::Usual => tell(&text),
-        Approval::Ask | Approval::Refuse if consent.dry_run => {
-            tell(&format!("{text}\nnote: --yes does not confirm that\n  help: {WAY_ON}"));
-        }
-        Approval::Ask => {
+    match consent.to(Step::SideEffect) {
+        Verdict::Given => tell(&text),
+        Verdict::DryRun => tell(&format!("{text}\nnote: --yes does not confirm that\n  help: {WAY_ON}")),
+        Verdict::Ask => {
             if !agrees(&format!("{text}\nload this edit?")) {
                 return Err(CommandError::Declined);
             }
         }
-        Approval::Refuse => {
+        Verdict::NoTerminal | Verdict::Refused => {
             return Err(CommandError::unchanged(Irreversible.because(format!("{text}\n  help: {WAY_ON}"))));
         }
     }

@@ -11,10 +11,11 @@ use crate::diagnosis::overrides::OverriddenProperty;
 use crate::model::{Objection, ObjectionCode};
 use crate::upgrade::stages::features::FeatureChange;
 use crate::workflow::CommandError;
+use crate::workflow::consent::{Consent, Step};
 use crate::workflow::setup::SetupPlan;
 
 use super::Exit;
-use super::common::{confirm, fail, print};
+use super::common::{fail, print, require};
 
 const UNCHANGED: &str = "nothing was changed";
 
@@ -45,8 +46,7 @@ struct Printed {
 }
 
 pub(super) struct Opening {
-    is_dry_run: bool,
-    yes: bool,
+    consent: Consent,
     is_json: bool,
     /// The steps of `setup`.
     shown: RefCell<Vec<String>>,
@@ -57,12 +57,12 @@ pub(super) struct Opening {
 
 impl Opening {
     /// Fails if `--json` would have to ask.
-    pub fn new(is_dry_run: bool, yes: bool, is_json: bool) -> Result<Opening, Exit> {
-        if is_json && !yes && !is_dry_run {
+    pub fn new(consent: Consent, is_json: bool) -> Result<Opening, Exit> {
+        if is_json && consent.needs_answer() {
             return Err(fail(Exit::Usage, "nothing was changed: --json needs --yes or --dry-run"));
         }
         let declined = Cell::new(Exit::TryLater);
-        Ok(Opening { is_dry_run, yes, is_json, shown: RefCell::default(), has_begun: Cell::new(false), declined })
+        Ok(Opening { consent, is_json, shown: RefCell::default(), has_begun: Cell::new(false), declined })
     }
 
     /// Prints a line for a person.
@@ -79,15 +79,18 @@ impl Opening {
         }
         self.shown.borrow_mut().extend(new);
         self.tell(&plan.to_string());
-        let ask = || confirm("set up the nodes?", self.unchanged()).map_err(|exit| self.declined.set(exit)).is_ok();
-        let agrees = !self.is_dry_run && (self.yes || ask());
+        if self.consent.dry_run {
+            return false;
+        }
+        let answer = require(self.consent, Step::Ordinary, "set up the nodes?", self.unchanged());
+        let agrees = answer.map_err(|exit| self.declined.set(exit)).is_ok();
         self.has_begun.set(self.has_begun.get() || agrees);
         agrees
     }
 
     /// Ends a command whose nodes were not set up.
     pub fn without_agreement(&self) -> Exit {
-        if self.is_dry_run {
+        if self.consent.dry_run {
             self.tell("nothing was changed: --dry-run cannot check or plan more before this setup");
         }
         self.declined.get()

@@ -20,6 +20,8 @@ mod cluster_history;
 mod cluster_resources;
 mod cluster_status;
 mod common;
+#[cfg(test)]
+mod consent_tests;
 mod copy_command;
 mod disks;
 mod display;

@@ -24,11 +24,12 @@ use crate::preflight::{Examiner, Occasion, Summary, examine, plan_here, state_di
 use crate::report::progress::WorkProgress;
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
+use crate::workflow::consent::{Consent, Terminal};
 
 use super::Exit;
-use super::common::{confirm, fail, is_interactive, log_change, now, print, print_remark, user_and_node, with_store};
+use super::common::{confirm, fail, log_change, now, print, print_remark, terminal, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
-use super::irreversible::{self, Consent};
+use super::irreversible;
 use super::key::{also_unproven, require_key};
 use super::reset::{ResetArgs, reset};
 use super::together::TogetherArgs;
@@ -106,17 +107,32 @@ struct BeginArgs {
     allow_irreversible: bool,
 }
 
+impl RollArgs {
+    pub(super) fn consent(&self, terminal: Terminal) -> Consent {
+        match &self.verb {
+            Some(Roll::Restart(args) | Roll::Reboot(args) | Roll::Reload(args)) => {
+                let &BeginArgs { yes, dry_run, allow_irreversible, .. } = args;
+                Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
+            }
+            Some(Roll::Status(_) | Roll::Pause | Roll::Resume | Roll::Abort | Roll::Reset(_)) | None => {
+                Consent { terminal, ..Consent::default() }
+            }
+        }
+    }
+}
+
 pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
     let json = args.json;
     let verb = args.verb.clone().unwrap_or(Roll::Status(StatusArgs { json, watch: false }));
     if json && !matches!(verb, Roll::Status(StatusArgs { watch: false, .. })) {
         return fail(Exit::Usage, "nothing was changed: --json is only for roll status, without --watch");
     }
+    let consent = args.consent(terminal());
     with_store(config, async |store| match &verb {
-        Roll::Restart(args) => begin(config, store, RollVerb::Restart, args).await,
+        Roll::Restart(args) => begin(config, store, RollVerb::Restart, args, consent).await,
         Roll::Reboot(_) if config.is_trial() => super::trial::refuse("roll reboot"),
-        Roll::Reboot(args) => begin(config, store, RollVerb::Reboot, args).await,
-        Roll::Reload(args) => begin(config, store, RollVerb::Reload, args).await,
+        Roll::Reboot(args) => begin(config, store, RollVerb::Reboot, args, consent).await,
+        Roll::Reload(args) => begin(config, store, RollVerb::Reload, args, consent).await,
         Roll::Status(args) if args.watch => follow(config, store, None).await,
         Roll::Status(args) => status(store, json || args.json).await,
         Roll::Pause => change(config, &store.trusting(Trust::Any), "pause", RollDoc::pause).await,
@@ -126,7 +142,7 @@ pub(super) fn roll(config: &Config, args: &RollArgs) -> Exit {
     })
 }
 
-async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs) -> Exit {
+async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs, consent: Consent) -> Exit {
     if let Err(error) = require_key(config, store).await {
         return fail(Exit::No, &error.to_string());
     }
@@ -171,7 +187,6 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     if !obstacles.is_empty() {
         return fail(Exit::No, &format!("cannot start the rolling restart:\n  {}", obstacles.join("\n  ")));
     }
-    let consent = Consent { dry_run: args.dry_run, yes: args.yes, allow_irreversible: args.allow_irreversible };
     let examined = match irreversible::examine(config, store, consent, |text| _ = print(text)).await {
         Ok(examined) => examined.fingerprint,
         Err(error) => return fail(Exit::No, &error.to_string()),
@@ -183,8 +198,7 @@ async fn begin(config: &Config, store: &Store, verb: RollVerb, args: &BeginArgs)
     // Without a terminal it does not ask: a script need not give --yes.
     let pace = if batches.batches.len() < nodes.len() { "in these turns" } else { "one after the other" };
     if verb == RollVerb::Reboot
-        && !args.yes
-        && is_interactive()
+        && consent.is_attended()
         && let Err(exit) = confirm(&format!("Reboot all these machines, {pace}?"), "nothing was changed")
     {
         return exit;

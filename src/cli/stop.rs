@@ -22,11 +22,10 @@ use crate::model::{NodeState, Presence};
 use crate::report::ask::{self, ControlError};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
+use crate::workflow::consent::Consent;
 
 use super::can_reboot::{causes, denial_lines};
-use super::common::{
-    block_on, confirm, fail, interrupted, is_interactive, log_change, print, user_and_node, with_store,
-};
+use super::common::{block_on, confirm, fail, interrupted, log_change, print, terminal, user_and_node, with_store};
 use super::key::require_key;
 use super::status::describe_control_error;
 use super::{Exit, reset};
@@ -97,7 +96,8 @@ fn confirm_unsafe_stop(config: &Config, args: &StopArgs) -> Result<(), Exit> {
         return Ok(());
     }
     print(&format!("{} is not safe to stop now\n  {}", config.this_node().name, lines.join("\n  ")));
-    if !is_interactive() {
+    let consent = Consent { terminal: terminal(), yes: args.yes, ..Consent::default() };
+    if !consent.is_attended() {
         return Err(fail(Exit::TryLater, "the node was not stopped\n  help: try again later; --yes stops it anyway"));
     }
     confirm("Stop it anyway?", "the node was not stopped")

@@ -8,7 +8,6 @@ use std::time::Instant;
 use clap::Args;
 
 use crate::apply::irreversible::listing;
-use crate::apply::unchecked::Approval;
 use crate::cluster::documents::keys;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::snapshot::plain;
@@ -24,10 +23,11 @@ use crate::takeover::procedure::{Problem, Takeover};
 use crate::takeover::reporting::Reporting;
 use crate::takeover::switch::preview::{Preview, facts, irreversible, late_warnings, preview, readers};
 use crate::takeover::switch::site::{Node, Operator, denials};
+use crate::workflow::consent::{self, Consent, Step, Verdict};
 
 use super::Exit;
 use super::can_reboot::help;
-use super::common::{agrees, confirm, fail, is_interactive, print, print_error, signalled, with_store};
+use super::common::{agrees, fail, print, print_error, require, signalled, terminal, with_store};
 
 const ACTS: &str = "kafka-node acts automatically: it restarts a hung JVM, for example";
 
@@ -52,6 +52,13 @@ pub(super) struct TakeoverArgs {
     /// Go on although a consumer group reads every topic, and so may get kafka-node's own records
     #[arg(long, conflicts_with = "back")]
     allow_readers: bool,
+}
+
+impl TakeoverArgs {
+    pub(super) fn consent(self, terminal: consent::Terminal) -> Consent {
+        let TakeoverArgs { yes, dry_run, allow_irreversible, .. } = self;
+        Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
+    }
 }
 
 /// `file` is the main file of the configuration.
@@ -92,12 +99,13 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
     } else if !args.back {
         late_warnings(&facts).iter().for_each(|finding| _ = print(&finding.to_string()));
     }
+    let consent = args.consent(terminal());
     let losses = irreversible(config, &facts, args.back);
     let mut question = "run these steps?";
     if !losses.is_empty() {
         let help = "help: make the two files agree; if this is intended, add --allow-irreversible";
         let text = format!("{}\n  {help}", listing(&losses));
-        if Approval::of(&losses, args.yes && !args.dry_run, args.allow_irreversible) == Approval::Refuse {
+        if consent.to(Step::Irreversible) == Verdict::Refused {
             return fail(Exit::No, &format!("nothing was changed: --yes does not confirm this\n{text}"));
         }
         print(&text);
@@ -108,7 +116,7 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
     }
     let drop_in = match reporting {
         Reporting::Write => Some(report_only_drop_in(file)),
-        Reporting::Offer if !args.back && offer_reporting(args) => Some(report_only_drop_in(file)),
+        Reporting::Offer if !args.back && offer_reporting(consent) => Some(report_only_drop_in(file)),
         Reporting::Offer | Reporting::Settled => None,
     };
     if !args.back && KeyFiles::of(config).read().is_empty() {
@@ -120,9 +128,7 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
     if args.dry_run {
         return dry_run(config, &takeover);
     }
-    if !args.yes
-        && let Err(exit) = confirm(question, "nothing was changed")
-    {
+    if let Err(exit) = require(consent, Step::Ordinary, question, "nothing was changed") {
         return exit;
     }
     if let Some(path) = &drop_in {
@@ -140,8 +146,8 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
 }
 
 /// Returns whether the operator has accepted. A command that asks nothing only names the option.
-fn offer_reporting(args: TakeoverArgs) -> bool {
-    if args.yes || args.dry_run || !is_interactive() {
+fn offer_reporting(consent: Consent) -> bool {
+    if !consent.is_attended() {
         print(&format!("note: {ACTS}; to let it only report such actions at first, add --report-only"));
         return false;
     }

@@ -27,11 +27,12 @@ use crate::upgrade::work::command::{Begun, Command, Operator, read};
 use crate::upgrade::work::features::for_way_back;
 use crate::upgrade::work::planning::Request;
 use crate::workflow::CommandError;
+use crate::workflow::consent::{self, Consent};
 use crate::workflow::setup::SetupPlan;
 
-use super::common::{confirm, fail, interrupted, log_change, now, print, user_and_node, with_store};
+use super::common::{confirm, fail, interrupted, log_change, now, print, terminal, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
-use super::irreversible::{self, Consent};
+use super::irreversible;
 use super::key::{also_unproven, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
@@ -131,6 +132,13 @@ fn soak(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "expected a time of at most a year, e.g. 24h or 0".to_owned())
 }
 
+impl UpgradeArgs {
+    pub(super) fn consent(&self, terminal: consent::Terminal) -> Consent {
+        let &UpgradeArgs { yes, dry_run, allow_irreversible, .. } = self;
+        Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
+    }
+}
+
 pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) -> Exit {
     if let Some(release) = &args.kafka
         && !args.dry_run
@@ -141,7 +149,8 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         }
     }
     let begins = args.to.is_some() || args.back;
-    let first = match Opening::new(args.dry_run, args.yes, args.json && begins) {
+    let consent = args.consent(terminal());
+    let first = match Opening::new(consent, args.json && begins) {
         Ok(first) => first,
         Err(exit) => return exit,
     };
@@ -182,8 +191,6 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
                 if let Err(error) = command.check_no_other_work::<ApplyDoc>().await {
                     return terminal.fail(error);
                 }
-                let consent =
-                    Consent { dry_run: args.dry_run, yes: args.yes, allow_irreversible: args.allow_irreversible };
                 let examined = match irreversible::examine(config, store, consent, |text| terminal.tell(text)).await {
                     Ok(examined) => examined,
                     Err(error) => return terminal.fail(error),

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::model::Objection;
+use crate::workflow::consent::Step;
 
 use super::report::NodeReport;
 
@@ -13,25 +14,9 @@ pub const CODE: &str = "settings-unchecked";
 
 pub const WAY_ON: &str = "run the command again; if the check fails each time, add --allow-unchecked: a JVM that does not start stops the change";
 
-/// What the command does before it starts a plan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Approval {
-    /// It needs no more than any other plan.
-    Usual,
-    /// The question to the operator names the doubts.
-    Ask,
-    Refuse,
-}
-
-impl Approval {
-    /// `yes` is `--yes`, and `is_allowed` is the option that accepts these `doubts`, such as `--allow-unchecked`.
-    pub fn of<T>(doubts: &[T], yes: bool, is_allowed: bool) -> Approval {
-        match (doubts.is_empty() || is_allowed, yes) {
-            (true, _) => Approval::Usual,
-            (false, false) => Approval::Ask,
-            (false, true) => Approval::Refuse,
-        }
-    }
+/// What a plan with the `unchecked` settings needs consent to. `is_allowed` is `--allow-unchecked`.
+pub fn step(unchecked: &[Objection], is_allowed: bool) -> Step {
+    if unchecked.is_empty() || is_allowed { Step::Ordinary } else { Step::Unchecked }
 }
 
 /// Each check of `report` that has given no verdict.

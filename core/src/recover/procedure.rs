@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::model::{BrokerId, NodeName, PartitionId, QuorumAnswer, Role};
+use crate::workflow::consent::{self, Consent};
 
 use super::election::Case;
 use super::offsets::{Comparison, Expected, compare};
@@ -40,16 +41,6 @@ pub struct Command {
 pub struct Lost {
     pub nodes: Vec<NodeName>,
     pub brokers: BTreeSet<BrokerId>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consent {
-    DryRun,
-    Ask,
-    /// To what can be undone.
-    Reversible,
-    /// To everything.
-    Given,
 }
 
 pub struct Outcome<Sources> {
@@ -327,7 +318,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
 
     /// A node may have returned or failed while a question was open.
     async fn drop_changed(&mut self, agreed: &mut Vec<Case>) -> Step<S> {
-        if self.command.consent == Consent::Ask {
+        if self.command.consent.needs_answer() {
             let current = self.site.cases(&self.report.lost.brokers).await;
             let current = current.map_err(|error| Stop::Unavailable(format!("no leader was elected: {error}")))?;
             let current: BTreeMap<&PartitionId, &Case> = current.iter().map(|it| (&it.partition.id, it)).collect();
@@ -378,16 +369,23 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
     }
 
     fn require_consent(&mut self, question: Question) -> Step<S> {
-        match self.command.consent {
-            Consent::DryRun => Err(Stop::Shown),
-            Consent::Ask if !self.operator.agrees(question) => Err(Stop::Declined),
-            Consent::Reversible if question.is_irreversible() => Err(Stop::Irreversible(question)),
-            Consent::Ask | Consent::Reversible | Consent::Given => Ok(()),
+        match self.command.consent.to(question.step()) {
+            consent::Verdict::Given => Ok(()),
+            consent::Verdict::DryRun => Err(Stop::Shown),
+            consent::Verdict::Refused => Err(Stop::Irreversible(question)),
+            // Without a terminal the operator's side names the options that are missing, and does not agree.
+            consent::Verdict::Ask | consent::Verdict::NoTerminal => {
+                if self.operator.agrees(question) {
+                    Ok(())
+                } else {
+                    Err(Stop::Declined)
+                }
+            }
         }
     }
 
     fn is_dry_run(&self) -> bool {
-        self.command.consent == Consent::DryRun
+        self.command.consent.dry_run
     }
 
     fn has_found_loss(&self) -> bool {

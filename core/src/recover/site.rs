@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::model::{BrokerId, NodeName, PartitionId, QuorumAnswer};
+use crate::workflow::consent::Step;
 
 use super::election::{Case, Fork};
 use super::offsets::Expected;
@@ -150,12 +151,13 @@ pub enum Question {
 }
 
 impl Question {
-    /// Whether the step can lose something of which no copy is kept. A new quorum never follows the former members again.
-    pub fn is_irreversible(self) -> bool {
+    /// A step is irreversible if it can lose something of which no copy is kept. A new quorum never follows the former
+    /// members again.
+    pub fn step(self) -> Step {
         match self {
-            Question::UseCopy | Question::Rebuild | Question::Truncate(_) => true,
-            Question::Elect { gives_up, .. } => gives_up,
-            Question::Lower => false,
+            Question::UseCopy | Question::Rebuild | Question::Truncate(_) => Step::Irreversible,
+            Question::Elect { gives_up: true, .. } => Step::Irreversible,
+            Question::Elect { gives_up: false, .. } | Question::Lower => Step::Ordinary,
         }
     }
 }

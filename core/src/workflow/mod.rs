@@ -1,10 +1,11 @@
 //! The engine of long work in stages, such as an upgrade or the change of `kafka-node apply`: the `question` to all
 //! nodes, the `setup` of their machines, the `exclusion` of other work, the `orders` of an operator, the loop of a
-//! `worker`, and the `follower` that starts it.
+//! `worker`, and the `follower` that starts it. Every command that asks before it acts decides by `consent`.
 //!
 //! The engine reaches the outside only through [`Documents`], so the simulation runs it unchanged. Absent on purpose:
 //! what a stage does, and which node does it.
 
+pub mod consent;
 pub mod documents;
 mod error;
 pub mod exclusion;

@@ -9,6 +9,7 @@ mod builder;
 mod codes_and_words;
 #[path = "../../../tests/support/codes_in_source.rs"]
 mod codes_in_source;
+mod consent;
 mod deleting_edit;
 mod handover;
 mod moves;

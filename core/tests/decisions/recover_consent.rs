@@ -10,26 +10,37 @@ use std::time::Duration;
 use kafka_node_core::model::{BrokerId, NodeName, PartitionId, QuorumAnswer, Role};
 use kafka_node_core::recover::election::{Case, Choice, Fork, Leaderless, Survivor};
 use kafka_node_core::recover::offsets::Expected;
-use kafka_node_core::recover::procedure::{Command, Consent, Lost, run};
+use kafka_node_core::recover::procedure::{Command, Lost, run};
 use kafka_node_core::recover::quorum::{Beginning, NodeFacts, Refusal};
 use kafka_node_core::recover::site::{Look, Members, News, NotKept, Operator, Question, Setback, Site};
 use kafka_node_core::start_guard::copies::LogEnd;
+use kafka_node_core::workflow::consent::{Consent, Terminal};
+
+const ASKED: Consent = Consent {
+    terminal: Terminal::Interactive,
+    yes: false,
+    dry_run: false,
+    allow_irreversible: false,
+    reversible: false,
+};
+const YES: Consent = Consent { yes: true, ..ASKED };
+const YES_TO_ALL: Consent = Consent { allow_irreversible: true, ..YES };
 
 #[test]
 fn records_without_a_copy_are_truncated_only_if_the_operator_confirms_that() {
     let elected = |consent, answers| recover(consent, answers, ["kept", "large", "unreadable"].map(forked).into());
-    assert_eq!(elected(Consent::Reversible, 0), ["kept"]);
-    assert_eq!(elected(Consent::Ask, 1), ["kept"]);
-    assert_eq!(elected(Consent::Ask, 2), ["kept", "large"]);
-    assert_eq!(elected(Consent::Given, 0), ["kept", "large"]);
+    assert_eq!(elected(YES, 0), ["kept"]);
+    assert_eq!(elected(ASKED, 1), ["kept"]);
+    assert_eq!(elected(ASKED, 2), ["kept", "large"]);
+    assert_eq!(elected(YES_TO_ALL, 0), ["kept", "large"]);
 }
 
 #[test]
 fn yes_alone_gives_up_no_replica_that_was_not_read() {
     let mut case = forked("kept");
     case.partition.replicas.push((BrokerId(3), Survivor::Unknown("down".to_owned())));
-    assert!(recover(Consent::Reversible, 0, vec![case.clone()]).is_empty());
-    assert_eq!(recover(Consent::Given, 0, vec![case]), ["kept"]);
+    assert!(recover(YES, 0, vec![case.clone()]).is_empty());
+    assert_eq!(recover(YES_TO_ALL, 0, vec![case]), ["kept"]);
 }
 
 /// The second broker has 30 records that the first one lacks.

@@ -16,14 +16,15 @@ use serde_json::{Value, json};
 
 use crate::config::Config;
 use crate::model::BrokerId;
-use crate::recover::procedure::{self, Command, Consent, Lost, Outcome, Report, Stop};
+use crate::recover::procedure::{self, Command, Lost, Outcome, Report, Stop};
 use crate::recover::quorum::Refusal;
 use crate::recover::real_site::{Options, RealSite};
 use crate::recover::responses;
 use crate::recover::situation::Sources;
+use crate::workflow::consent::{self, Consent};
 
 use super::Exit;
-use super::common::{block_on, fail, log_change, print, print_error, user_and_node};
+use super::common::{self, block_on, fail, log_change, print, print_error, user_and_node};
 use terminal::Terminal;
 
 pub(super) use advice::hint;
@@ -66,22 +67,19 @@ pub(super) struct RecoverArgs {
 }
 
 impl RecoverArgs {
-    fn consent(&self) -> Consent {
-        match (self.dry_run, self.yes, self.allow_irreversible) {
-            (true, _, _) => Consent::DryRun,
-            (false, false, _) => Consent::Ask,
-            (false, true, false) => Consent::Reversible,
-            (false, true, true) => Consent::Given,
-        }
+    pub(super) fn consent(&self, terminal: consent::Terminal) -> Consent {
+        let &RecoverArgs { yes, dry_run, allow_irreversible, .. } = self;
+        Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
     }
 }
 
 pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
-    if args.json && !args.dry_run && !args.yes {
+    let consent = args.consent(common::terminal());
+    if args.json && consent.needs_answer() {
         return fail(Exit::Usage, "--json cannot ask for confirmation: add --dry-run or --yes");
     }
     if args.restore_retention {
-        return block_on(retention::restore(config, args));
+        return block_on(retention::restore(config, consent));
     }
     let lost = match lost(config, &args.lost) {
         Ok(lost) => lost,
@@ -94,14 +92,14 @@ pub(super) fn recover(config: &Config, args: &RecoverArgs) -> Exit {
         lost,
         has_backups: !args.from.is_empty(),
         lowers_minimum: args.lower_min_insync,
-        consent: args.consent(),
+        consent,
     };
     block_on(async {
         let mut site = RealSite::new(
             config,
             Options { backups: args.from.clone(), risks_tiered: args.risk_tiered, log: Some(log) },
         );
-        let mut terminal = Terminal { config, args, quorum: Value::Null, declined: None };
+        let mut terminal = Terminal { config, args, consent, quorum: Value::Null, declined: None };
         let Outcome { ending, report } = procedure::run(&command, &mut site, &mut terminal).await;
         let (exit, error) = ending.map_or_else(|stop| explained(&terminal, stop), |()| (Exit::Yes, None));
         if !args.json {

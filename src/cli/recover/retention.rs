@@ -5,18 +5,18 @@
 use std::time::Duration;
 
 use crate::cli::Exit;
-use crate::cli::common::{Row, confirm_irreversible, fail, log_change, print, table, user_and_node};
+use crate::cli::common::{Row, fail, log_change, print, require, table, user_and_node};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::recover::held_topics::{self, HeldTopics, Reading};
-use crate::recover::procedure::Consent;
 use crate::recover::retention::restorable;
+use crate::workflow::consent::{Consent, Step, Verdict};
 
-use super::{NOT_BY_YES, RecoverArgs, UNCHANGED};
+use super::{NOT_BY_YES, UNCHANGED};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-pub(super) async fn restore(config: &Config, args: &RecoverArgs) -> Exit {
+pub(super) async fn restore(config: &Config, consent: Consent) -> Exit {
     let mut shown = match held_topics::read_current(config, Deadline::after(LIMIT)).await {
         Ok(Reading { held, gap: None, .. }) => held,
         Ok(Reading { gap: Some(error), .. }) | Err(error) => return fail(Exit::Unavailable, &error),
@@ -30,16 +30,14 @@ pub(super) async fn restore(config: &Config, args: &RecoverArgs) -> Exit {
         "These limits of the backup apply again, and Kafka deletes what exceeds them:\n\n{}",
         listed(&shown)
     ));
-    match args.consent() {
-        Consent::DryRun => return Exit::Yes,
-        Consent::Reversible => return fail(Exit::No, &format!("{UNCHANGED}: {NOT_BY_YES}")),
-        Consent::Ask => {
-            let question = "Was none of them raised after the backup, and no cleanup.policy changed?";
-            if let Err(exit) = confirm_irreversible(question, UNCHANGED) {
-                return exit;
-            }
-        }
-        Consent::Given => {}
+    match consent.to(Step::Irreversible) {
+        Verdict::DryRun => return Exit::Yes,
+        Verdict::Refused => return fail(Exit::No, &format!("{UNCHANGED}: {NOT_BY_YES}")),
+        Verdict::Given | Verdict::Ask | Verdict::NoTerminal => {}
+    }
+    let question = "Was none of them raised after the backup, and no cleanup.policy changed?";
+    if let Err(exit) = require(consent, Step::Irreversible, question, UNCHANGED) {
+        return exit;
     }
     match held_topics::restore(config, &shown, Deadline::after(LIMIT * 2)).await {
         Ok(()) => {

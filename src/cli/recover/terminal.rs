@@ -5,12 +5,13 @@
 use serde_json::Value;
 
 use crate::cli::Exit;
-use crate::cli::common::{confirm, confirm_irreversible, print, print_error, print_remark};
+use crate::cli::common::{print, print_error, print_remark, require};
 use crate::config::Config;
 use crate::model::Priority;
 use crate::recover::held_topics::some_of;
 use crate::recover::real_site::{RealSite, Source};
 use crate::recover::site::{News, Operator, Question};
+use crate::workflow::consent::Consent;
 
 use super::partitions::{self, counted};
 use super::{RecoverArgs, UNCHANGED, plan};
@@ -18,6 +19,7 @@ use super::{RecoverArgs, UNCHANGED, plan};
 pub(super) struct Terminal<'a> {
     pub config: &'a Config,
     pub args: &'a RecoverArgs,
+    pub consent: Consent,
     /// The plan for the quorum, as JSON.
     pub quorum: Value,
     /// The exit code if the last question got no yes.
@@ -84,8 +86,7 @@ impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
             Question::Truncate(_) => "Truncate these records without a copy?".to_owned(),
             Question::Lower => "Lower it until the replicas are back?".to_owned(),
         };
-        let ask = if question.is_irreversible() { confirm_irreversible } else { confirm };
-        self.declined = ask(&text, &left_undone(question)).err();
+        self.declined = require(self.consent, question.step(), &text, &left_undone(question)).err();
         self.declined.is_none()
     }
 }

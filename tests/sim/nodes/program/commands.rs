@@ -13,11 +13,12 @@ use kafka_node_core::model::{BrokerId, NodeName, PartitionId, QuorumAnswer, Quor
 use kafka_node_core::recover::election::{Case, Effect, Fork, Leaderless, Survivor, effects};
 use kafka_node_core::recover::freshness::Freshness;
 use kafka_node_core::recover::offsets::Expected;
-use kafka_node_core::recover::procedure::{Command, Consent, Lost, Stop, run};
+use kafka_node_core::recover::procedure::{Command, Lost, Stop, run};
 use kafka_node_core::recover::quorum::{Beginning, Metadata, NodeFacts, Refusal, Request, decide, returned};
 use kafka_node_core::recover::site::{Look, Members, News, NotKept, Operator, Question, Setback, Site};
 use kafka_node_core::recover::waits::has_quorum_for_backup;
 use kafka_node_core::start_guard::copies::PartitionState;
+use kafka_node_core::workflow::consent::{self, Consent};
 
 use crate::clock::{MS, SEC, Time, to_duration, to_time};
 use crate::invariants::{Broken, hold};
@@ -58,6 +59,8 @@ impl World {
         backups: BTreeMap<usize, Copies>,
     ) -> Result<Result<(), Stop<()>>, Broken> {
         self.log(node, || format!("== recover, without the nodes at {lost:?}"));
+        let asked = Consent { terminal: consent::Terminal::Interactive, ..Consent::default() };
+        let given = Consent { yes: true, allow_irreversible: true, ..asked };
         let command = Command {
             this: name(node),
             quorum: self.member_role(),
@@ -68,7 +71,7 @@ impl World {
             },
             has_backups: !backups.is_empty(),
             lowers_minimum: false,
-            consent: pick(&mut self.rng, &[Consent::Ask, Consent::Given]),
+            consent: pick(&mut self.rng, &[asked, given]),
         };
         let is_asked = Cell::new(false);
         let mut site = Terminal { lost: lost.to_vec(), backups, ..Terminal::new(self, node, &is_asked) };

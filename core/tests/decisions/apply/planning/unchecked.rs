@@ -1,6 +1,7 @@
 //! A check of the settings that has given no verdict is no approval.
 
-use kafka_node_core::apply::unchecked::Approval;
+use kafka_node_core::apply::unchecked::step;
+use kafka_node_core::workflow::consent::{Consent, Step, Terminal, Verdict};
 
 use super::*;
 
@@ -14,10 +15,13 @@ const TIMED_OUT: &str = "settings-unchecked: Kafka 4.4.0 could not check the pro
 fn yes_does_not_approve_a_plan_whose_check_has_timed_out() {
     let unchecked = with_note(three_nodes().edited(), TIMED_OUT).planned().unchecked;
     assert_eq!(Vec::from_iter(unchecked.iter().map(ToString::to_string)), [format!("n2: {TIMED_OUT}")]);
-    assert_eq!(Approval::of(&unchecked, true, false), Approval::Refuse);
-    assert_eq!(Approval::of(&unchecked, false, false), Approval::Ask);
-    assert_eq!(Approval::of(&unchecked, true, true), Approval::Usual);
-    assert_eq!(Approval::of::<()>(&[], true, false), Approval::Usual);
+    let person = Consent { terminal: Terminal::Interactive, ..Consent::default() };
+    let yes = Consent { yes: true, ..person };
+    assert_eq!(yes.to(step(&unchecked, false)), Verdict::Refused);
+    assert_eq!(step(&unchecked, false), Step::Unchecked);
+    assert_eq!(person.to(step(&unchecked, false)), Verdict::Ask);
+    assert_eq!(yes.to(step(&unchecked, true)), Verdict::Given);
+    assert_eq!(yes.to(step(&[], false)), Verdict::Given);
 }
 
 #[test]
