@@ -53,6 +53,8 @@ use crate::write_back::last_run;
 const NODE: &str = "kafkanode1";
 const MACHINE: &str = "0123456789abcdef0123456789abcdef";
 const CLUSTER_ID: &str = "cmVjb3JkZWQtY2x1c3Rlcg";
+/// The facts of a presence that only a release reads beside which no node runs.
+const RETIRED_FACTS: [&str; 3] = ["can_wait", "knows_actions", "log_dirs"];
 
 #[test]
 fn all_that_a_release_has_stored_opens_whole() {
@@ -283,7 +285,8 @@ impl Recording {
     }
 
     fn open_document(&self, path: &str, text: &str) {
-        let (bytes, stored) = (text.as_bytes(), parsed(text));
+        let bytes = text.as_bytes();
+        let mut stored = parsed(text);
         match path {
             LOCK => assert_whole(text, &parsed(&LockDoc::parse(bytes).unwrap().render())),
             ROLL => assert_whole(text, &parsed(&RollDoc::parse(bytes).unwrap().render())),
@@ -303,7 +306,8 @@ impl Recording {
             }
             _ => match path.strip_prefix(NODES).and_then(|rest| rest.strip_prefix('/')) {
                 Some(name) if name.starts_with(".facts-") => {
-                    assert_whole(text, &json::parse::<NodeFacts>(bytes, name).unwrap());
+                    remove_retired(&mut stored);
+                    assert_whole(&stored.to_string(), &json::parse::<NodeFacts>(bytes, name).unwrap());
                 }
                 Some(name) => {
                     let online = presence::parse(NodeName::new(name), bytes, Duration::ZERO).unwrap();
@@ -314,7 +318,8 @@ impl Recording {
                     let (seen, identity) = (online.seen, ["machine", "boot", "life", "version", "config"]);
                     let values = [online.machine, online.boot, online.life, seen.version, seen.config];
                     identity.into_iter().zip(values).for_each(|(field, value)| read[field] = json!(value));
-                    assert_whole(text, &read);
+                    stored.get_mut("facts").into_iter().for_each(remove_retired);
+                    assert_whole(&stored.to_string(), &read);
                 }
                 None => panic!("no reader covers the document {path}"),
             },
@@ -426,6 +431,10 @@ fn open_quotas(file: &Path) {
         }
     }
     assert_eq!(all, Quotas::from([(Entity::client("app"), 500_000_000.0)]));
+}
+
+fn remove_retired(facts: &mut Value) {
+    facts.as_object_mut().unwrap().retain(|name, _| !RETIRED_FACTS.contains(&name.as_str()));
 }
 
 /// `read` must have each value of the JSON text `stored`, apart from its format version.

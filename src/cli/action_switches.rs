@@ -225,7 +225,7 @@ mod tests {
                 format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"{version}","config":""}}"#);
             too_old(&config, &[presence::parse(NodeName::new(node), line.as_bytes(), Duration::ZERO).unwrap()])
         };
-        assert!(beside("a", "0.6.9").is_some_and(|it| it.starts_with("a: its kafka-node 0.6.9 is too old")));
-        assert_eq!([beside("a", env!("CARGO_PKG_VERSION")), beside("removed", "0.6.9")], [None, None]);
+        assert!(beside("a", "0.7.9").is_some_and(|it| it.starts_with("a: its kafka-node 0.7.9 is too old")));
+        assert_eq!([beside("a", env!("CARGO_PKG_VERSION")), beside("removed", "0.7.9")], [None, None]);
     }
 }

@@ -433,7 +433,7 @@ mod tests {
             name: "kafkanode1".to_owned(),
             id: 1,
             supervisor_pid: 1,
-            version: "0.7.0".to_owned(),
+            version: "0.8.0".to_owned(),
             config: "f00d".to_owned(),
             tag: "/etc/x#".to_owned(),
             state_dir: "/var/lib/x".into(),
@@ -444,7 +444,7 @@ mod tests {
         let expected = concat!(
             r#"{"node":{"name":"kafkanode1","id":1,"state":"starting","ready":false,"#,
             r#""status":"zookeeper follower; kafka: broker-starting: the broker is starting","since":"2026-01-01T00:00:05Z","supervisor_pid":1,"#,
-            r#""version":"0.7.0","config":"f00d","place":"/etc/x#","state_dir":"/var/lib/x"},"#,
+            r#""version":"0.8.0","config":"f00d","place":"/etc/x#","state_dir":"/var/lib/x"},"#,
             r#""services":{"zookeeper":{"state":"ready","pid":2,"run":"a1","since":"2026-01-01T00:00:10Z","restarts":0,"#,
             r#""role":"follower","last_exit":null},"#,
             r#""kafka":{"state":"starting","pid":3,"run":"a1","since":"2026-01-01T00:00:10Z","restarts":1,"#,

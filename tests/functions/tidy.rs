@@ -306,7 +306,7 @@ fn tests_never_sleep(source: &Source) -> Complaints {
 }
 
 /// The releases before the last one, beside which no node runs.
-const OLD_RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+const OLD_RELEASES: [&str; 7] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"];
 
 /// The files that read what those have left: documents, files, backups, and JVMs that still run.
 const READERS: &[&str] = &[

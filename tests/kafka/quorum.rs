@@ -176,7 +176,7 @@ async fn exchange(store: &Store, node: &NodeName) -> SharedState {
         machine: text("m1"),
         boot: text("b"),
         life: text("7"),
-        version: text("0.7.0"),
+        version: text("0.8.0"),
         config: text("c"),
     };
     match store.exchange::<UpgradeDoc, ApplyDoc>(&me, &Presence::default(), LIMIT).await {

@@ -55,7 +55,7 @@ struct Node {
 
 impl Node {
     fn facts(&self) -> NodeFacts {
-        NodeFacts { can_wait: true, withholds_finish: self.reports, ..NodeFacts::default() }
+        NodeFacts { withholds_finish: self.reports, ..NodeFacts::default() }
     }
 
     fn presence(&self) -> OnlineNode {

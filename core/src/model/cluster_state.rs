@@ -76,9 +76,6 @@ pub struct NodeFacts {
     pub kafka_release: Option<String>,
     /// Of the data directory whose disk is fullest.
     pub disk_free_percent: Option<u8>,
-    /// Only kafka-node 0.7.0 reads it, for brokers before Kafka 3.3, which do not tell their free space.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub log_dirs: Vec<DiskFacts>,
     /// The JVMs that a restart would change or stop.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub needs_restart: Vec<Role>,
@@ -132,19 +129,13 @@ pub struct NodeFacts {
     pub sent_at: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
-    /// Always set. Without it, kafka-node 0.7.0 takes this node for one that has no switches of single actions.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub knows_actions: bool,
-    /// The same for plans that wait for a person.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub can_wait: bool,
     /// The action `finish-upgrade` only reports on this node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withholds_finish: bool,
     /// The same for `ordered-reboot`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withholds_reboot: bool,
-    /// A fingerprint of each key with which it proves orders. `None` if its release knows no proofs.
+    /// A fingerprint of each key with which it proves orders. `None` until the node has told them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<String>>,
 }
@@ -213,15 +204,13 @@ impl NodeFacts {
         facts
     }
 
-    /// Fills the fields that repeat `disks`. The `log_dirs` are among the `data_dirs`.
-    pub fn add_percentages(&mut self, data_dirs: &[PathBuf], log_dirs: &[PathBuf]) {
+    /// Sets `disk_free_percent` from those of the `disks` that have one of the `data_dirs`.
+    pub fn add_free_percent(&mut self, data_dirs: &[PathBuf]) {
         let of_directory = |path: &PathBuf| {
             let disk = self.disks.iter().find(|it| it.has(path))?;
-            let free_percent = free_percent(disk.free, disk.size)?;
-            Some(DiskFacts { path: path.display().to_string(), bytes: disk.size, free_percent })
+            free_percent(disk.free, disk.size)
         };
-        self.log_dirs = log_dirs.iter().filter_map(of_directory).collect();
-        self.disk_free_percent = data_dirs.iter().filter_map(of_directory).map(|it| it.free_percent).min();
+        self.disk_free_percent = data_dirs.iter().filter_map(of_directory).min();
     }
 
     /// Why the broker does not run, if it is taken out.
@@ -245,16 +234,6 @@ impl NodeFacts {
             true => self.needs_reload.then(|| "needs a reload".to_owned()),
         }
     }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DiskFacts {
-    pub path: String,
-    /// The size of its file system.
-    pub bytes: u64,
-    /// Rounded down. With bytes, each measurement would cost a write.
-    pub free_percent: u8,
 }
 
 impl Presence {

@@ -69,9 +69,9 @@ pub use batch::{Batch, Departure, RollSeen};
 pub use change::{ChangeSeen, MoveProgress};
 pub(crate) use cluster_state::WRITE_CLASSES;
 pub use cluster_state::{
-    ALL_POWER_OFF, Binds, Caution, ClusterStop, DiskFacts, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome,
-    NodeFacts, Presence, PublishedReason, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepNote,
-    StepResult, SystemOutcome, Witness,
+    ALL_POWER_OFF, Binds, Caution, ClusterStop, DownKind, Gap, LOCK_FOR_POWER_OFF, LockSeen, MarkOutcome, NodeFacts,
+    Presence, PublishedReason, RollTask, RollVerb, SafetyOutcome, SharedOutcome, SharedState, StepNote, StepResult,
+    SystemOutcome, Witness,
 };
 pub use code::Code;
 pub(crate) use denial::MOST_NAMED;

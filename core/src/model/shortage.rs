@@ -90,7 +90,7 @@ pub struct BrakeFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{DiskFacts, NodeFacts};
+    use crate::model::NodeFacts;
 
     #[test]
     fn the_free_share_is_rounded_down_once() {
@@ -101,11 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn a_presence_has_the_percentages_of_its_disks() {
+    fn a_presence_has_the_percentage_of_its_fullest_data_directory() {
         let disk = |path: &str, free| DiskUse { paths: vec![path.to_owned()], size: 1000, free, ..DiskUse::default() };
         let mut facts = NodeFacts { disks: vec![disk("/a/", 420), disk("/metadata", 70)], ..NodeFacts::default() };
-        facts.add_percentages(&["/a".into(), "/metadata".into()], &["/a".into()]);
-        assert_eq!(facts.log_dirs, [DiskFacts { path: "/a".to_owned(), bytes: 1000, free_percent: 42 }]);
+        facts.add_free_percent(&["/a".into()]);
+        assert_eq!(facts.disk_free_percent, Some(42));
+        facts.add_free_percent(&["/a".into(), "/metadata".into()]);
         assert_eq!(facts.disk_free_percent, Some(7));
     }
 }

@@ -34,8 +34,6 @@ impl Node {
             resources: self.resource_use(now.moment),
             sent_at: before_now(Duration::ZERO),
             gap: self.power_cut.gap,
-            knows_actions: true,
-            can_wait: true,
             withholds_finish: !self.supervisor.acts(Automatic::FinishUpgrade),
             withholds_reboot: !self.supervisor.acts(Automatic::OrderedReboot),
             ..NodeFacts::default()

@@ -217,7 +217,7 @@ mod tests {
             machine: text("m1"),
             boot: text("b1"),
             life: text("7"),
-            version: text("0.7.0"),
+            version: text("0.8.0"),
             config: text("00ff"),
         }
     }
@@ -247,7 +247,7 @@ mod tests {
         let seen = present.seen;
         assert_eq!((seen.healthy, seen.status.as_str()), (false, "waits for \"kafkanode2\"?and more"));
         assert!(seen.powers_off && seen.is_steady && seen.is_relapsing);
-        assert_eq!((seen.version.as_str(), seen.config.as_str()), ("0.7.0", "00ff"));
+        assert_eq!((seen.version.as_str(), seen.config.as_str()), ("0.8.0", "00ff"));
     }
 
     #[test]

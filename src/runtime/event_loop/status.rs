@@ -116,7 +116,7 @@ impl EventLoop {
     pub(super) fn add_facts_for_people(&self, facts: &mut NodeFacts) {
         let measured = self.facts.current(self.main_jvm());
         facts.kafka_release = measured.kafka_release;
-        facts.add_percentages(&own_directories(&self.plan), &self.plan.config.kafka.log_dirs);
+        facts.add_free_percent(&own_directories(&self.plan));
         facts.needs_restart = measured.needs_restart;
         facts.needs_reload = measured.needs_reload;
         facts.former_settings = self.settings.roles();

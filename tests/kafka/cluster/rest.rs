@@ -102,13 +102,13 @@ pub fn rest(bed: &Bed) {
         .await;
 
         // What a supervisor without rights on the topic of the presences writes, and where it reads.
-        let old = br#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.7.1","well":false,"words":"stopping"}"#;
+        let old = br#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.8.1","well":false,"words":"stopping"}"#;
         let mut client = leader(FALLBACK).await.expect("a leader");
         let record = [(b"kafkanode3".to_vec(), old.to_vec())];
         let mut from = None;
         until("that node", async || {
             from.get_or_insert(client.produce(FALLBACK.0, FALLBACK.1, &record, LIMIT).await.expect("written"));
-            online().await.iter().find(|node| node.seen.version == "0.7.1").map(drop)
+            online().await.iter().find(|node| node.seen.version == "0.8.1").map(drop)
         })
         .await;
         until("copies for it", async || {

@@ -22,7 +22,7 @@ pub fn identity(n: u32) -> NodeIdentity {
         machine: format!("machine{n}"),
         boot: "boot-1".to_owned(),
         life: "life-1".to_owned(),
-        version: "0.7.0".to_owned(),
+        version: "0.8.0".to_owned(),
         config: "00ff".to_owned(),
     }
 }

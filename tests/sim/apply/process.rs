@@ -276,7 +276,7 @@ impl Documents for Link {
 
     async fn online(&self) -> Result<Vec<OnlineNode>, DocumentError> {
         let line =
-            br#"{"v": 1, "machine": "m", "boot": "b", "version": "0.7.0", "well": true, "words": "", "config": ""}"#;
+            br#"{"v": 1, "machine": "m", "boot": "b", "version": "0.8.0", "well": true, "words": "", "config": ""}"#;
         let presence = presence::parse(Default::default(), line, Duration::ZERO).expect("a presence");
         let online = |world: &mut World| {
             let up = (0..world.machines.len()).filter(|node| world.cluster.nodes[*node].is_up);

@@ -50,6 +50,6 @@ argument_specs:
         type: bool
         default: false
       kafka_node_allow_unchecked:
-        description: Apply also settings that Kafka could not check. Needs kafka-node 0.7.0.
+        description: Apply also settings that Kafka could not check.
         type: bool
         default: false

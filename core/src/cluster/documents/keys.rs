@@ -19,15 +19,10 @@ pub fn objections(own: &[String], has_file: bool, online: &[OnlineNode]) -> Vec<
         return vec![ObjectionCode::KeyMissing.because(format!("the nodes follow no order without a key: {step}"))];
     }
     let objection = |it: &OnlineNode| {
-        let objection = match &it.facts.keys {
-            None if it.facts.sent_at.is_none() && it.seen.too_old().is_none() => {
-                ObjectionCode::NodeSilent.because("it has not told yet whether it has the key: try again")
-            }
-            None => ObjectionCode::NodeTooOld.because(format!(
-                "its kafka-node {} would drop the proof of an order: update its package first",
-                it.seen.version
-            )),
-            Some(keys) => ObjectionCode::KeyDiffers.because(format!(
+        let objection = match (it.seen.too_old(), &it.facts.keys) {
+            (Some(reason), _) => ObjectionCode::NodeTooOld.because(reason),
+            (None, None) => ObjectionCode::NodeSilent.because("it has not told yet whether it has the key: try again"),
+            (None, Some(keys)) => ObjectionCode::KeyDiffers.because(format!(
                 "{}: {}",
                 difference(own, keys, "this command")?,
                 copy_from("this node")
@@ -87,12 +82,12 @@ mod tests {
     use super::*;
     use crate::model::NodeName;
 
-    /// `None` is a node of the last release.
+    /// `None` is a node that has not told its keys.
     fn online(keys: &[Option<&[&str]>]) -> Vec<OnlineNode> {
         let node = |(number, keys): (u8, &Option<&[&str]>)| {
             let facts = serde_json::json!({"sent_at": 1, "keys": keys});
             let text = format!(
-                r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.7.0","config":"","facts":{facts}}}"#
+                r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.8.0","config":"","facts":{facts}}}"#
             );
             parse(NodeName::new(format!("n{number}")), text.as_bytes(), Duration::ZERO).expect("valid")
         };
@@ -110,8 +105,16 @@ mod tests {
         assert!(said(&[], &[Some(&[]), Some(&["a"])]).ends_with("copy cluster.key from n2"));
         assert!(objections(&["password".to_owned()], false, &online(&[Some(&[])]))[0].text.ends_with(CREATE));
         let all = said(&["a"], &[Some(&["a"]), None, Some(&[]), Some(&["b"])]);
-        let beginnings = ["n2: node-too-old", "n3: key-differs: it has no", "n4: key-differs: it has another"];
+        let beginnings = ["n2: node-silent", "n3: key-differs: it has no", "n4: key-differs: it has another"];
         assert_eq!(all.lines().zip(beginnings).filter(|(line, it)| line.starts_with(it)).count(), 3, "{all}");
+    }
+
+    #[test]
+    fn a_node_that_is_too_old_is_not_waited_for() {
+        let mut nodes = online(&[Some(&["a"]), None]);
+        nodes[1].seen.version = "0.7.9".to_owned();
+        let found = objections(&["a".to_owned()], true, &nodes);
+        assert!(matches!(&found[..], [only] if only.is(ObjectionCode::NodeTooOld)), "{found:?}");
     }
 
     #[test]

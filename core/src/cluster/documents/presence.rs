@@ -37,7 +37,7 @@ pub struct OnlineNode {
 }
 
 /// The oldest release that may run beside this one. The first change after a release also changes this line.
-const LAST_RELEASE: [u32; 2] = [0, 7];
+const LAST_RELEASE: [u32; 2] = [0, 8];
 
 /// A supervisor publishes its presence in the topic more often than this, including the time for the write.
 pub const OVERDUE: Duration = Duration::from_secs(15);
@@ -186,8 +186,8 @@ mod tests {
                 format!(r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"{version}","config":""}}"#);
             parse(NodeName::new("n2"), text.as_bytes(), Duration::ZERO).expect("valid").seen
         };
-        assert_eq!(["0.6.9", "0.7.0", "0.10.0"].map(|version| seen(version).healthy), [false, true, true]);
-        assert!(seen("0.6.9").status.starts_with("its kafka-node 0.6.9 is too old"));
+        assert_eq!(["0.7.9", "0.8.0", "0.10.0"].map(|version| seen(version).healthy), [false, true, true]);
+        assert!(seen("0.7.9").status.starts_with("its kafka-node 0.7.9 is too old"));
     }
 
     #[test]

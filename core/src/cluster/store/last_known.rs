@@ -111,7 +111,7 @@ mod tests {
 
     /// All times are seconds.
     fn record(node: &str, sent: i64, stored: i64) -> Entry {
-        let state = r#""boot":"b","config":"c","machine":"m","v":1,"version":"0.7.0","well":true,"words":"""#;
+        let state = r#""boot":"b","config":"c","machine":"m","v":1,"version":"0.8.0","well":true,"words":"""#;
         let value = format!(r#"{{{state},"facts":{{"sent_at":{}}}}}"#, sent * 1000);
         Entry { key: node.to_owned(), value, at: stored * 1000 }
     }

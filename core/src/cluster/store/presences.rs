@@ -138,7 +138,7 @@ mod tests {
     use super::*;
     use crate::cluster::documents::presence::parse;
 
-    const WELL: &str = r#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.7.0","well":true,"words":""}"#;
+    const WELL: &str = r#"{"boot":"b","config":"c","machine":"m","v":1,"version":"0.8.0","well":true,"words":""}"#;
 
     fn write(log: &mut Presences, key: &str, value: &str, second: i64) {
         log.add(Entry { key: key.to_owned(), value: value.to_owned(), at: second * 1000 });
@@ -152,7 +152,7 @@ mod tests {
             copies.are_needed(Moment::from_origin(Duration::from_secs(second)), nodes.iter(), own, fallback)
         };
         write(&mut own, "a", WELL, 0);
-        assert!(at(100, &own, &fallback), "b may run an earlier release");
+        assert!(at(100, &own, &fallback), "b may have no rights on the other topic");
         write(&mut own, "b", WELL, 0);
         write(&mut fallback, "b", &copy(WELL), 0);
         write(&mut fallback, TIME, "", 0);

@@ -125,7 +125,7 @@ pub fn notes(stored: &Stored, to: &str, skipped: &BTreeSet<String>) -> Vec<Strin
 pub fn restarts_first(nodes: &BTreeSet<String>) -> String {
     format!(
         "step 1 restarts the brokers on {} with their present release, so that they have their retention and roll times in \
-         milliseconds: otherwise the stored default would make them forget those (KAFKA-17584). The step waits until each node has this release of kafka-node",
+         milliseconds: otherwise the stored default would make them forget those (KAFKA-17584)",
         counted(nodes)
     )
 }

@@ -21,8 +21,7 @@ use crate::upgrade::stages::stage::{MigrationPath, Stage, oldest_return, return_
 use crate::workflow::setup::SetupPlan;
 
 const RESTARTS_AGAIN: &str = "the brokers restart once more before the features are raised: a controller before Kafka 3.9 \
-                              does not learn which features a new broker supports (KAFKA-17492). The upgrade \
-                              waits until each node has this release of kafka-node";
+                              does not learn which features a new broker supports (KAFKA-17492)";
 
 /// What an operator asks for.
 #[derive(Clone, Debug, Default)]

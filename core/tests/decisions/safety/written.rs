@@ -41,7 +41,7 @@ pub fn healthy(nodes: usize) -> Written {
         status: "serving; in sync".to_owned(),
         lasting: Duration::from_secs(600),
         powers_off: false,
-        version: "0.7.0".to_owned(),
+        version: "0.8.0".to_owned(),
         config: "aa".to_owned(),
     };
     let view = ClusterSnapshot {

@@ -27,7 +27,7 @@ const REPORTS: &str = r#"{"withholds_finish":true}"#;
 
 pub fn online(node: &str, facts: &str) -> OnlineNode {
     let line = format!(
-        r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.7.0","config":"","facts":{facts}}}"#
+        r#"{{"v":1,"machine":"","boot":"","well":true,"words":"","version":"0.8.0","config":"","facts":{facts}}}"#
     );
     presence::parse(NodeName::new(node), line.as_bytes(), Duration::ZERO).expect("a presence")
 }

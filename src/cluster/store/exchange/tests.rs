@@ -183,7 +183,7 @@ fn a_true_upgrade_neither_completes_nor_repeats_a_stage_by_a_forged_or_erased_ro
     let done = |id| RollDoc { state: RollState::Done, ..roll(id, RollVerb::Restart) }.render();
     let own = upgrade().next_roll().expect("it runs");
 
-    assert_eq!(task(&node, stored(done("of the last release"))), Some(WorkKind::Begin));
+    assert_eq!(task(&node, stored(done("from before the key"))), Some(WorkKind::Begin));
     assert_eq!(task(&node, signed(&node, ROLL, &done(&own))), Some(WorkKind::Complete));
     assert_eq!(task(&node, stored(done(&own))), None);
 
