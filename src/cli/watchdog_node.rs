@@ -100,7 +100,7 @@ impl LocalNode {
                     stored
                 }))
             }),
-            // Systemd replaces a supervisor that hangs, and an older one is about to be reloaded.
+            // Systemd replaces a supervisor that hangs.
             Err(NodeError::NoResponse(error)) => {
                 self.in_file(Some(change))?;
                 Err(NodeError::NoResponse(format!("{error}; the change is stored for the next start or reload")))
@@ -114,9 +114,6 @@ impl LocalNode {
         match self.runtime_dir.as_deref().map(request).transpose() {
             Ok(answer) => Ok(answer),
             Err(ControlError::NotRunning { .. }) => Ok(None),
-            Err(ControlError::Refused { kind: RefusalKind::UnknownVerb, .. }) => Err(NodeError::NoResponse(
-                "the running kafka-node is older than this command, and needs: systemctl reload kafka-node".to_owned(),
-            )),
             Err(ControlError::Refused { kind: RefusalKind::NotAllowed, reason }) => Err(NodeError::NotAllowed(reason)),
             Err(error @ ControlError::NotAllowed { .. }) => Err(NodeError::NotAllowed(error.to_string())),
             Err(error @ (ControlError::NoAnswer { .. } | ControlError::Refused { .. })) => {

@@ -14,7 +14,7 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::{Code, NodeName, Role};
 use crate::recover::leaders::Cluster;
-use crate::report::ask::{self, ControlError, RefusalKind};
+use crate::report::ask;
 use crate::start_guard::peers;
 
 use super::order;
@@ -48,12 +48,7 @@ pub(crate) fn start(config: &Config) -> Result<(), String> {
     if order::read(config).is_none() {
         return Ok(());
     }
-    ask::restart_member(runtime_dir).map_err(|error| match error {
-        ControlError::Refused { kind: RefusalKind::UnknownVerb, .. } => {
-            "an earlier kafka-node runs on this node: systemctl restart kafka-node".to_owned()
-        }
-        other => other.to_string(),
-    })
+    ask::restart_member(runtime_dir).map_err(|error| error.to_string())
 }
 
 /// Waits until the order is carried out, if there is one.

@@ -120,6 +120,7 @@ struct Answer {
 }
 
 const NOT_ALLOWED: &str = "not-allowed";
+/// For a command of the next release, which may have a new verb.
 const UNKNOWN_VERB: &str = "unknown-verb";
 
 /// Why a request is not carried out.
@@ -140,8 +141,6 @@ impl<T: Into<String>> From<T> for Rejection {
 pub enum RefusalKind {
     /// The client's user may not request that.
     NotAllowed,
-    /// The supervisor is older than the command.
-    UnknownVerb,
     Other,
 }
 
@@ -149,7 +148,6 @@ impl RefusalKind {
     fn of(code: Option<&str>) -> RefusalKind {
         match code {
             Some(NOT_ALLOWED) => RefusalKind::NotAllowed,
-            Some(UNKNOWN_VERB) => RefusalKind::UnknownVerb,
             Some(_) | None => RefusalKind::Other,
         }
     }
