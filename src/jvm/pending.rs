@@ -1,17 +1,15 @@
 //! Finds pending restarts: compares the running JVMs with a plan. `plan --diff`, `status`, the facts of the presence
 //! and `apply` use it.
 //!
-//! Effects: reads `/proc`, and the files that were rendered for the JVMs, which only their owner can read.
+//! Effects: through `machine`, reads `/proc` and the files that were rendered for the JVMs, which only their owner can
+//! read.
 
-#![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
-
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::config::pairs;
 use crate::machine::capped;
-use crate::machine::node_release::{open_jar, release_of};
+use crate::machine::node_release::release_of;
 use crate::machine::processes::{HIDDEN_PROCESSES, command_line, hides_jvm, may_be_truncated, running};
 use crate::model::settings::Settings;
 use crate::model::{KafkaFault, Role};
@@ -111,7 +109,7 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
         command_line(Path::new(&format!("/proc/{pid}"))).map_err(|error| format!("/proc/{pid}/cmdline: {error}"))?;
     let cut = may_be_truncated(&cmdline) && cmdline.last() != Some(&0);
     let argv = cmdline.strip_suffix(&[0]).unwrap_or(&cmdline).split(|byte| *byte == 0);
-    let argv = argv.map(|word| as_opened(&String::from_utf8_lossy(word), *pid)).collect();
+    let argv = argv.map(|word| String::from_utf8_lossy(word).into_owned()).collect();
     let mut files = Vec::new();
     for file in &spec.files {
         files.push(match capped::read(&file.path, capped::LONG) {
@@ -124,17 +122,4 @@ fn started(spec: &ServiceSpec) -> Result<Option<Started>, String> {
         });
     }
     Ok(Some(Started { argv, cut, files }))
-}
-
-/// Resolves the `[kafka] home` link in a class path; a JVM that kafka-node 0.1.0 has started has that link. It may have
-/// changed since the start, so this uses the directory of the jars that the JVM has open.
-fn as_opened(argument: &str, pid: i32) -> String {
-    let resolved = |entry: &str| {
-        let directory = Path::new(entry.strip_suffix("/*")?);
-        let real = fs::canonicalize(directory).ok().filter(|_| directory.parent().is_some_and(Path::is_symlink))?;
-        let open = open_jar(pid).and_then(|jar| Some(jar.parent()?.to_owned()));
-        Some(format!("{}/*", open.unwrap_or(real).display()))
-    };
-    let entries = argument.split(':').map(|entry| resolved(entry).unwrap_or_else(|| entry.to_owned()));
-    entries.collect::<Vec<_>>().join(":")
 }

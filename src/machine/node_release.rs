@@ -79,7 +79,7 @@ pub fn release_text(release: &Release) -> String {
 }
 
 /// Kafka's core jar that the JVM `pid` has open, with links resolved; `None` if it is not visible.
-pub fn open_jar(pid: i32) -> Option<PathBuf> {
+fn open_jar(pid: i32) -> Option<PathBuf> {
     let open = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten().filter_map(|fd| fs::read_link(fd.path()).ok());
     open.into_iter().find(|path| path.file_name().and_then(|name| kafka_jar(name.to_str()?)).is_some())
 }

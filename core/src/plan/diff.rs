@@ -10,7 +10,7 @@ use crate::model::Role;
 use crate::model::settings::Settings;
 
 use super::dynamic::{UpdateMode, update_mode};
-use super::java_flags::{EXITS_ON_FULL_HEAP, LATE_JIT, SURVIVES_FULL_HEAP};
+use super::java_flags::{EXITS_ON_FULL_HEAP, SURVIVES_FULL_HEAP};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
 use super::tuning::ASYNC_LOG;
@@ -147,11 +147,6 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
         |arg: &str| arg.strip_prefix(TMPDIR_OPTION).is_some_and(|it| Path::new(it).ends_with(OWN_TMPDIR));
     if present.get(1).is_some_and(|arg| is_own_tmpdir(arg) && wanted.get(1) != Some(arg)) {
         present.remove(1);
-    }
-    // Before kafka-node 0.5.0 brokers had this option too. It matters only soon after a start, so it is no reason for one.
-    let count = |args: &[&str]| args.iter().filter(|arg| **arg == LATE_JIT).count();
-    if let Some(at) = present.iter().position(|arg| *arg == LATE_JIT).filter(|_| count(&present) > count(&wanted)) {
-        present.remove(at);
     }
     if started.cut {
         // The last argument may be cut in the middle, and the arguments after it are unknown.

@@ -30,7 +30,6 @@ pub(super) struct JvmInputs<'a> {
 pub(super) const EXITS_ON_FULL_HEAP: &str = "-XX:+ExitOnOutOfMemoryError";
 /// Takes the place of that option in one run. The JVM ignores it.
 pub(super) const SURVIVES_FULL_HEAP: &str = "-Dkafka-node.survives-full-heap=true";
-pub(super) const LATE_JIT: &str = "-XX:CompileThresholdScaling=3";
 
 /// Size and number of the GC log files: enough for a few days, and never more than 110 MB. `kafka-run-class.sh` of 2.6
 /// keeps only 1 MB.
@@ -110,7 +109,7 @@ fn collector(inputs: &JvmInputs) -> Vec<Reasoned> {
     // A broker would pay for it with half as much CPU again in its first minute under load.
     if major > 8 && inputs.role != Role::Kafka {
         let why = "the JIT compiles a method only after three times as many calls as by default: the service needs a fifth less CPU time to start";
-        options.push(reasoned(LATE_JIT, why));
+        options.push(reasoned("-XX:CompileThresholdScaling=3", why));
     }
     // The JVM refuses to start with two collectors. If the operator selects one, leave ours out.
     let chosen = inputs.operator.iter().find(|option| names_other_collector(&option.text));
