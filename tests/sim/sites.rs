@@ -124,7 +124,7 @@ fn a_firewall_that_always_drops_is_no_death() {
 }
 
 #[test]
-fn a_supervisor_that_is_too_old_to_answer_is_not_taken_for_dead() {
+fn a_supervisor_that_takes_no_challenges_yet_is_not_taken_for_dead() {
     let mut world = World::new(3, 0, |world| world.nodes[0].is_unprepared = true);
     world.split(1, Link::Drops);
     world.run(30 * SEC);

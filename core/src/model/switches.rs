@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Automatic, Intervention, Modes, OffScope, WatchdogOff, since_1970};
 
-/// Replaces the holder of the restart token in the reply to a request, while the watchdog is off for the cluster. A
-/// supervisor of an earlier release would not understand a new kind of reply.
+/// Replaces the holder of the restart token in the reply to a request, while the watchdog is off for the cluster.
 pub const TOKEN_WITHHELD: &str = "(the watchdog is off)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
