@@ -46,7 +46,8 @@ const SETUP_LIMIT: Duration = Duration::from_secs(240);
 
 /// Does what is due for this node. `due` is the task for which the supervisor has waited.
 pub async fn work(config: &Config, store: &Store, due: &WorkTask) -> Result<Outcome, String> {
-    let (node, site) = (&config.this_node().name, RealSite { config, store, mover: Mover::default() });
+    let node = &config.this_node().name;
+    let site = RealSite { config, store, mover: Mover::default() };
     let leaving = config.nodes_with(Role::Kafka).filter(|node| node.leaves).map(|node| node.broker).collect();
     let mut worker = ApplyWorker::new(store, site, tasks::of_duty, node.clone(), leaving);
     worker::work::<_, UpgradeDoc>(store, node, Some(due), &mut worker).await
@@ -60,7 +61,8 @@ pub async fn refusal_of_step(
     roll: &RollDoc,
 ) -> Result<Option<MarkOutcome>, StoreError> {
     let change = if ApplyDoc::is_own(roll) { Some(store.read::<ApplyDoc>(REQUEST_TIMEOUT).await?) } else { None };
-    let (config, roll) = (config.clone(), roll.clone());
+    let config = config.clone();
+    let roll = roll.clone();
     let judge = move || {
         let files = match files(&config) {
             Ok(files) => files,
@@ -136,7 +138,8 @@ impl Site for RealSite<'_> {
         moving: &mut Moving,
         outcome: &mut Outcome,
     ) -> Result<Round, String> {
-        let (config, store) = (self.config, self.store);
+        let config = self.config;
+        let store = self.store;
         // The supervisor may not have loaded the files yet.
         if contradiction::of(action, config).is_some() {
             contradiction::of(action, &files(config)?).map_or(Ok(()), Err)?;
@@ -160,7 +163,8 @@ impl Site for RealSite<'_> {
                 None
             }
             Action::ReleaseLock(node) => {
-                let (node, because) = (NodeName::new(node), "the node has left the cluster");
+                let node = NodeName::new(node);
+                let because = "the node has left the cluster";
                 match store.force_release(&node, &change.flow.by, because, REQUEST_TIMEOUT).await {
                     Ok(_) | Err(StoreError::Refused(_)) => None,
                     Err(error) => return Err(error.to_string()),

@@ -181,7 +181,7 @@ fn small_heap(plan: &Plan) -> Option<Finding> {
 }
 
 fn too_many_replicas(plan: &Plan, is_edited: bool) -> impl Iterator<Item = Finding> {
-    let brokers = plan.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
+    let brokers = plan.config.staying_brokers().count();
     // Later brokers ask for no more replicas than a partition has (`Partition.effectiveMinIsr`). They serve, but only
     // while all replicas are in sync, so not during the restarts that apply an edit. A single broker is away
     // during its restart in any case.

@@ -105,8 +105,10 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     /// `retries`: a person wants to repeat a change that has failed or was aborted.
     pub async fn compare(&self, request: &Request, retries: bool) -> Result<Comparison, CommandError> {
         let read = async || self.documents.read_with_roll::<ApplyDoc>().await.map_err(CommandError::unavailable);
-        let (fingerprint, job) = (&self.config.fingerprint, request.job.as_ref());
-        let (mut setups, mut awaits_brokers) = (0, None);
+        let fingerprint = &self.config.fingerprint;
+        let job = request.job.as_ref();
+        let mut setups = 0;
+        let mut awaits_brokers = None;
         loop {
             let (before, roll) = read().await?;
             let may_set_up = match (succession(&before, roll.as_ref(), fingerprint, job, retries), &before.change) {
@@ -126,7 +128,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                         return Ok(Comparison::NotSetUp);
                     }
                     self.set_up(&plan).await?;
-                    (setups, awaits_brokers) = (setups + 1, Some(self.documents.now() + BROKER_LIMIT));
+                    setups += 1;
+                    awaits_brokers = Some(self.documents.now() + BROKER_LIMIT);
                     continue;
                 }
                 Surveyed::SetUp => {
@@ -147,9 +150,9 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                 }
                 _ => {}
             }
-            let running = doc.change.as_ref().filter(|_| succession == Succession::Yields);
+            let running = if succession == Succession::Yields { doc.change.as_ref() } else { None };
             // The planner would take the moves of the job for those of an aborted change.
-            let known = ApplyDoc { change: doc.change.clone().filter(|_| running.is_none()), ..doc.clone() };
+            let known = if running.is_some() { ApplyDoc { change: None, ..doc.clone() } } else { doc.clone() };
             let new = BTreeSet::from_iter(reports.iter().flat_map(|it| it.new_nodes.clone()));
             // Automation may be the first to run after an operator has corrected the files.
             let inherits =
@@ -213,7 +216,8 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
         flow.pause_after_first = planned.pause_after_first;
         flow.together = planned.together;
         flow.start(&self.documents.new_id(), &self.by, &self.documents.wall_clock());
-        let (nodes, own) = (&self.config.nodes, &self.config.this_node().name);
+        let nodes = &self.config.nodes;
+        let own = &self.config.this_node().name;
         let mut workers: Vec<String> = nodes.iter().filter(|it| !it.leaves).map(|it| it.name.to_string()).collect();
         workers.sort_by_key(|worker| worker != own.as_str());
         let start = |stored: &ApplyDoc| {
@@ -223,11 +227,17 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
             doc.left
                 .retain(|name| !flow.stages.iter().any(|it| matches!(it, Stage::Remove { node, .. } if node == name)));
             if !flow.stages.is_empty() {
-                let (beat, moving) =
-                    doc.change.map(|last| (last.beat + 1, last.moving.inherited())).unwrap_or_default();
-                let (flow, workers, fingerprint) = (flow.clone(), workers.clone(), self.config.fingerprint.clone());
-                let parts = Parts::default();
-                doc.change = Some(Change { flow, fingerprint, throttle, workers, beat, moving, rests: false, parts });
+                let last = doc.change.take();
+                doc.change = Some(Change {
+                    flow: flow.clone(),
+                    fingerprint: self.config.fingerprint.clone(),
+                    throttle,
+                    workers: workers.clone(),
+                    beat: last.as_ref().map_or(0, |last| last.beat + 1),
+                    moving: last.map(|last| last.moving.inherited()).unwrap_or_default(),
+                    rests: false,
+                    parts: Parts::default(),
+                });
             } else if let Some(last) = doc.change.as_mut().filter(|last| last.flow.state != RollState::Done) {
                 // Nothing is left of it that a later command must not repeat.
                 if last.job().is_none() {
@@ -312,9 +322,11 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     }
 
     async fn survey(&self, before: &ApplyDoc, request: &Request, may_set_up: bool) -> Result<Surveyed, CommandError> {
-        let (job, refuses_deletions) = (request.job.as_ref(), request.refuses_deletions);
+        let job = request.job.as_ref();
+        let refuses_deletions = request.refuses_deletions;
         let pose = |doc: &ApplyDoc, id: &str| with_survey(doc, id, Survey { refuses_deletions, ..Survey::default() });
-        let (mut is_first, mut patience) = (true, Some(self.documents.now() + SURVEY_PATIENCE));
+        let mut is_first = true;
+        let mut patience = Some(self.documents.now() + SURVEY_PATIENCE);
         let judge = async |doc: &ApplyDoc, reports: &[NodeReport]| {
             if std::mem::take(&mut is_first) {
                 self.planner.wake_supervisor();

@@ -171,10 +171,11 @@ impl Procedure for ApplyDoc {
         // The next change would continue these moves.
         if let Some(change) = &mut doc.change {
             change.throttle = DEFAULT_THROTTLE;
-            let has_moves_left = change.has_moves_left();
-            for stage in change.flow.stages.iter_mut().filter(|_| has_moves_left) {
-                if let Stage::Move { goal } = stage {
-                    goal.fill.clear();
+            if change.has_moves_left() {
+                for stage in &mut change.flow.stages {
+                    if let Stage::Move { goal } = stage {
+                        goal.fill.clear();
+                    }
                 }
             }
         }

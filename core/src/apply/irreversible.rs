@@ -6,7 +6,7 @@ use crate::apply::report::NodeReport;
 use crate::config::Config;
 use crate::membership::placement::Layout;
 use crate::model::settings::Settings;
-use crate::model::{BrokerId, MIB, Role, size};
+use crate::model::{BrokerId, MIB, size};
 use crate::plan::deletion::{self, Loss};
 
 use super::cluster_facts::ClusterFacts;
@@ -58,7 +58,7 @@ pub fn sentences(config: &Config, reports: &[NodeReport], seen: &ClusterFacts, l
 /// Each with the brokers that it concerns.
 pub fn losses(config: &Config, reports: &[NodeReport], seen: &ClusterFacts) -> BTreeMap<Loss, BTreeSet<BrokerId>> {
     let mut losses: BTreeMap<Loss, BTreeSet<BrokerId>> = BTreeMap::new();
-    for node in config.nodes_with(Role::Kafka).filter(|node| !node.leaves) {
+    for node in config.staying_brokers() {
         let report = reports.iter().find(|it| it.node == node.name.as_str());
         let levels = seen.settings.get(&node.broker);
         // The broker itself also knows the values of config providers.

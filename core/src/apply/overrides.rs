@@ -112,7 +112,7 @@ pub fn find(config: &Config, stored: &StoredSettings) -> Vec<Override> {
 /// still have. Returns those. Beside any other line it is the trace of an edit, which `apply` is about to follow.
 pub fn expose_leftovers(config: &Config, stored: &mut StoredSettings) -> Vec<(Resource, String)> {
     let mut leftovers = Vec::new();
-    for node in staying_brokers(config) {
+    for node in config.staying_brokers() {
         let Some(levels) = stored.brokers.get_mut(&node.broker) else { continue };
         for property in &node.properties {
             let Some(value) = levels.temporary.get(&property.key).map(i64::to_string) else { continue };
@@ -128,12 +128,8 @@ pub fn expose_leftovers(config: &Config, stored: &mut StoredSettings) -> Vec<(Re
 
 /// The nodes whose broker stays, but has not reported its settings.
 pub fn unread(config: &Config, stored: &StoredSettings) -> Vec<String> {
-    let silent = staying_brokers(config).filter(|node| !stored.brokers.contains_key(&node.broker));
+    let silent = config.staying_brokers().filter(|node| !stored.brokers.contains_key(&node.broker));
     silent.map(|node| node.name.to_string()).collect()
-}
-
-fn staying_brokers(config: &Config) -> impl Iterator<Item = &Node> {
-    config.nodes_with(Role::Kafka).filter(|node| !node.leaves)
 }
 
 fn add_missing<T: PartialEq>(list: &mut Vec<T>, more: Vec<T>) {

@@ -266,7 +266,7 @@ impl Statement {
 impl Surroundings {
     pub fn of(config: &Config, view: &NodeView) -> Surroundings {
         let listed = |node: &Node| (node.name.to_string(), view.brokers.contains(&node.broker));
-        let brokers = config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(listed);
+        let brokers = config.staying_brokers().map(listed);
         Surroundings {
             brokers: if view.brokers.is_empty() { Vec::new() } else { brokers.collect() },
             machines: view.machines.iter().map(|(node, responds)| (node.to_string(), *responds)).collect(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::config::Config;
-use crate::model::{Code, DiskUse, NodeFacts, Role, Shortage, Span};
+use crate::model::{Code, DiskUse, NodeFacts, Shortage, Span};
 
 /// For each slowdown: what all brokers do, and the remedy if that of a single node does not fit.
 const OVERLOADS: [(Code, &str, Option<&str>); Code::SLOWDOWNS.len()] = [
@@ -77,7 +77,7 @@ pub fn with_overloads(mut all: Vec<NodeShortage>, brokers: &[&str]) -> Vec<NodeS
 
 /// The nodes that [`with_overloads`] compares.
 pub fn brokers(config: &Config) -> Vec<&str> {
-    config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(|node| node.name.as_str()).collect()
+    config.staying_brokers().map(|node| node.name.as_str()).collect()
 }
 
 /// The free share of a node's fullest disk. Its `disks` are more recent, but missing before its first look at them.

@@ -112,8 +112,12 @@ pub fn former_value(key: &str, had_authorizer: bool) -> Option<&'static str> {
 /// Kafka's name for a client on a listener without TLS and SASL.
 pub(super) const ANONYMOUS: &str = "User:ANONYMOUS";
 
-pub(super) const AUTHORIZER: &str = "authorizer.class.name";
+const AUTHORIZER: &str = "authorizer.class.name";
 pub(super) const SUPER_USERS: &str = "super.users";
+
+pub(super) fn has_authorizer(properties: &[Property]) -> bool {
+    value(properties, AUTHORIZER).is_some_and(|class| !class.is_empty())
+}
 
 pub(super) fn is_super_user(properties: &[Property], user: &str) -> bool {
     value(properties, SUPER_USERS).is_some_and(|users| users.split(';').any(|it| it.trim() == user))
@@ -123,10 +127,13 @@ pub(super) fn is_super_user(properties: &[Property], user: &str) -> bool {
 pub(super) fn warn_of_refused_nodes(files: &Files<'_>, config: &mut Config) {
     let node = config.this_node();
     let properties = &node.member_properties;
-    let has_authorizer = value(properties, AUTHORIZER).is_some_and(|class| !class.is_empty());
     let allows_everyone = value(properties, "allow.everyone.if.no.acl.found").is_some_and(|it| it.contains("true"));
     let is_allowed = is_super_user(properties, ANONYMOUS) || allows_everyone;
-    if node.roles.controller && has_authorizer && !is_allowed && !config.controller.authenticates(properties) {
+    if node.roles.controller
+        && has_authorizer(properties)
+        && !is_allowed
+        && !config.controller.authenticates(properties)
+    {
         let text = format!(
             "the nodes connect to the controllers as {ANONYMOUS}, and the authorizer refuses that user unless an ACL allows it: use SSL with client certificates or SASL in [controller] listener"
         );

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{Code, Role, Shortage};
 
 use super::WarningKind;
-use super::controller_properties::{ANONYMOUS, AUTHORIZER, SUPER_USERS, is_super_user};
+use super::controller_properties::{ANONYMOUS, SUPER_USERS, has_authorizer, is_super_user};
 use super::valid::{Config, Node, Property, value};
 
 const OF_PROPERTY: &str = "the value of the last run, because the edit deletes records and is not confirmed";
@@ -96,7 +96,7 @@ fn would_refuse_nodes(config: &Config, node: &Node) -> bool {
     config.quorum() == Role::Controller
         && node.roles.controller
         && !node.is_combined()
-        && value(properties, AUTHORIZER).is_some_and(|class| !class.is_empty())
+        && has_authorizer(properties)
         && !config.controller.authenticates(properties)
         && value(&config.controller.properties, SUPER_USERS).is_none()
         && !is_super_user(properties, ANONYMOUS)

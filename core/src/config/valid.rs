@@ -621,6 +621,11 @@ impl Config {
         self.nodes.iter().filter(move |node| node.roles.has(role))
     }
 
+    /// The nodes with a broker, except those that leave.
+    pub fn staying_brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes_with(Role::Kafka).filter(|node| !node.leaves)
+    }
+
     pub fn has_broker_on(&self, node: &str) -> bool {
         self.nodes_with(Role::Kafka).any(|it| it.name.as_str() == node)
     }

@@ -11,7 +11,6 @@ use crate::cluster::store::{CLUSTER_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::membership::placement::Goal;
-use crate::model::Role;
 
 use super::observe::{assignments, read, read_for_plan};
 use super::{Facts, Feasibility, Key, Moving, judge, trial_throttles};
@@ -29,7 +28,7 @@ pub async fn examine(config: &Config, store: &Store, goal: &Goal, throttle: u64,
 
 async fn gather(config: &Config, store: &Store, goal: &Goal, throttle: u64) -> Result<Facts, String> {
     let (deadline, mut facts) = (Deadline::after(CLUSTER_TIMEOUT * 3), Facts::default());
-    facts.staying = config.nodes_with(Role::Kafka).filter(|node| !node.leaves).map(|node| node.broker).collect();
+    facts.staying = config.staying_brokers().map(|node| node.broker).collect();
     for (topic, partitions) in assignments(store, None, deadline).await? {
         facts.deleted.insert(topic, partitions.into_values().flatten().collect());
     }

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use crate::apply::stage::Stage;
 use crate::cluster::store::topic_settings::{PRESENCE_TOPIC, REPLICAS, TOPIC};
-use crate::config::Node;
 use crate::membership::moves::named;
 use crate::membership::placement::{self, Goal, Job, Layout};
 use crate::model::{BrokerId, Role};
@@ -33,7 +32,7 @@ impl Planner<'_> {
     /// filled, and its reason. With one dead machine the cluster would otherwise lose committed offsets, and have no lock
     /// and no `apply` that repairs it. A topic that cannot be raised does not hold up the change.
     pub(super) fn raise_for_growth(&mut self, layout: &Layout, new: &[BrokerId]) -> Option<(Stage, String)> {
-        if new.is_empty() || self.staying_brokers().count() < REPLICAS {
+        if new.is_empty() || self.config.staying_brokers().count() < REPLICAS {
             return None;
         }
         let (lowered, mut left): (BTreeSet<&str>, BTreeSet<&str>) =
@@ -65,7 +64,7 @@ impl Planner<'_> {
     /// For a change that fills no broker, because the third one stays empty or has replicas already.
     pub(super) fn note_lowered_topics(&mut self, layout: &Layout) {
         let short = short_topics(layout);
-        if self.staying_brokers().count() >= REPLICAS && short.iter().any(|topic| self.was_lowered(topic)) {
+        if self.config.staying_brokers().count() >= REPLICAS && short.iter().any(|topic| self.was_lowered(topic)) {
             self.note_what_is_left(layout, short);
         }
     }
@@ -91,7 +90,7 @@ impl Planner<'_> {
                 named(short)
             ));
         }
-        if !self.staying_brokers().all(|node| node.passes(MINIMUM)) {
+        if !self.config.staying_brokers().all(|node| node.passes(MINIMUM)) {
             notes.push(format!(
                 "{MINIMUM} is not set, and with Kafka's default of 1 a dead broker can lose acknowledged records; once \
                  the topics have {REPLICAS} replicas, set {MINIMUM} = 2 in [kafka.properties], and run kafka-node apply"
@@ -113,12 +112,9 @@ impl Planner<'_> {
 
     /// Whether the operator has chosen a number below `usual` for this property.
     fn is_set_below(&self, key: &str, usual: usize) -> bool {
-        let mut values = self.staying_brokers().filter_map(|node| node.properties.iter().rfind(|it| it.key == key));
+        let mut values =
+            self.config.staying_brokers().filter_map(|node| node.properties.iter().rfind(|it| it.key == key));
         values.any(|it| it.value.trim().parse::<usize>().is_ok_and(|number| number < usual))
-    }
-
-    fn staying_brokers(&self) -> impl Iterator<Item = &Node> {
-        self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves)
     }
 }
 

@@ -277,7 +277,7 @@ impl Planner<'_> {
         let is_empty = |broker: &BrokerId| layout.partitions.iter().all(|it| !it.replicas.contains(broker));
         let left_empty: Vec<BrokerId> = self.planned.left_empty.iter().copied().filter(is_empty).collect();
         let with_emptied = [&left_empty[..], &self.emptied[..]].concat();
-        let staying = self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves).count();
+        let staying = self.config.staying_brokers().count();
         match job {
             // The job uses the emptied brokers if the others are too few for its factor.
             Job::Raise { factor, .. } if factor + with_emptied.len() > staying => left_empty,

@@ -46,7 +46,7 @@ impl Planner<'_> {
         let mut tried = Vec::new();
         let mut firsts = Vec::new();
         let mut others = Vec::new();
-        for node in self.config.nodes_with(Role::Kafka).filter(|node| !node.leaves) {
+        for node in self.config.staying_brokers() {
             let Some(report) = self.report(node).filter(|report| report.needs_no_restart) else { continue };
             let Some(restart) = report.restarts.iter().find(|it| it.role == Role::Kafka) else { continue };
             let part = (report.node.clone(), format!("{} kafka: {}", node.name, restart.reasons.join("; ")));

@@ -9,7 +9,7 @@ use crate::client::kafka::bootstrap::connect_to_fresh;
 use crate::cluster::store::StoreError;
 use crate::cluster::store::succession::reordered;
 use crate::machine::deadline::Deadline;
-use crate::model::{BrokerId, Role, Shortage};
+use crate::model::{BrokerId, Shortage};
 
 use super::{PRESENCE_TOPIC, Topic};
 
@@ -31,7 +31,7 @@ impl Topic {
         // Outdated presences count too: the slow leader may be the reason why there are no later ones.
         let mut online = self.online.glance(&leaders).await?.parsed();
         online.retain(|it| it.seen.healthy && !it.facts.shortages.iter().any(Shortage::is_slowdown));
-        let staying = config.nodes_with(Role::Kafka).filter(|node| !node.leaves);
+        let staying = config.staying_brokers();
         let healthy = staying.filter(|node| online.iter().any(|it| it.node == node.name));
         let healthy = Vec::from_iter(healthy.map(|node| node.broker));
         // A list of replicas replaces a reassignment, and an old list would undo one. So it is read last.
