@@ -22,6 +22,7 @@ use crate::plan::deletion::TOPIC_KEYS;
 
 use super::cluster_facts::ClusterFacts;
 use super::irreversible::{self, DYNAMIC_QUORUM};
+use super::side_effects::Deletions;
 
 /// Topics in one request. With ZooKeeper the broker reads them one after the other.
 const BATCH: usize = 200;
@@ -42,15 +43,6 @@ pub async fn read(config: &Config, store: &Store, reports: &[NodeReport]) -> Clu
         reports.iter().any(|it| it.needs_reload && it.retention.is_some() && !it.runs.contains(&Role::Kafka));
     ask_brokers(&mut seen, config, reports, restarts(Role::Kafka) || starts_a_broker).await;
     seen
-}
-
-/// What the brokers would delete after a restart with some files.
-pub struct Deletions {
-    pub sentences: Vec<String>,
-    /// The settings of at least one broker are known.
-    pub is_known: bool,
-    /// Those of all brokers are.
-    pub is_complete: bool,
 }
 
 /// Compares the files of `config` with what the brokers run. Only this node needs to have them.

@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 
 use serde::Serialize;
 
-use crate::diagnosis::overrides::OverriddenProperty;
+use crate::apply::overridden::OverriddenProperty;
 use crate::model::{Objection, ObjectionCode};
 use crate::upgrade::stages::features::FeatureChange;
 use crate::workflow::CommandError;

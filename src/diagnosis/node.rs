@@ -156,7 +156,8 @@ fn reader_findings(config: Config) -> Vec<Finding> {
 /// The findings about properties that a dynamic setting overrides; none if the cluster is down.
 fn override_findings(config: Config) -> Vec<Finding> {
     let read = async move || overrides::read(&config, &config, ALL_BROKERS_LIMIT).await;
-    block_on(Deadline::after(LIMIT), read).filter(|it| !it.is_down).map(|it| it.findings()).unwrap_or_default()
+    let overridden = block_on(Deadline::after(LIMIT), read).filter(|it| !it.is_down);
+    overridden.as_ref().map(overrides::findings).unwrap_or_default()
 }
 
 /// The warnings about topics that keep all records since a recovery.

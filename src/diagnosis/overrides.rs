@@ -6,17 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Serialize;
-
-use crate::apply::forgotten::{self, Forgotten};
-use crate::apply::overrides::{self, Override, StoredSettings};
+use crate::apply::forgotten;
+use crate::apply::overridden::{Overridden, OverriddenProperty};
+use crate::apply::overrides::{self, StoredSettings};
 use crate::checks::{Finding, Weight};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::quickest_metadata;
-use crate::cluster::store::Store;
+use crate::cluster::store::{REQUEST_TIMEOUT, Store};
 use crate::config::Config;
 use crate::machine::background::spawn_blocking;
-use crate::machine::deadline::Deadline;
+use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::{HostRoot, facts};
 use crate::model::settings::Resource;
 use crate::model::{BrokerId, NodeName, Role};
@@ -25,30 +24,24 @@ use crate::upgrade::settings::carry::ELIGIBLE_LEADERS;
 
 use super::tool;
 
-/// The result of the comparison.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Overridden {
-    pub properties: Vec<OverriddenProperty>,
-    forgotten: Vec<Forgotten>,
-    /// The nodes whose broker has not reported its settings.
-    pub unread: Vec<String>,
-    /// No broker responds.
-    pub is_down: bool,
+/// A node deletes the temporary settings of its broker within this time after a start.
+const LEFTOVERS_LAST: Duration = Duration::from_secs(10);
+const LEFTOVERS_PAUSE: Duration = Duration::from_millis(500);
+
+/// As [`read`], with the files from which `running` was made.
+pub(crate) async fn read_for_files(running: &Config) -> Overridden {
+    let files = running.origin.config();
+    read(running, files.as_ref().unwrap_or(running), REQUEST_TIMEOUT).await
 }
 
-/// As `apply --json` prints it. Fields may be added, but never renamed.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct OverriddenProperty {
-    cautions: Vec<&'static str>,
-    code: &'static str,
-    command: String,
-    differs: bool,
-    /// A temporary setting of `apply`, which the node deletes after a start of its broker.
-    #[serde(skip)]
-    is_leftover: bool,
-    nodes: Vec<String>,
-    property: String,
-    text: String,
+/// As [`read_for_files`], but gives a broker that has just started the time to lose its temporary settings.
+pub(crate) async fn read_lasting(running: &Config) -> Overridden {
+    let attempt = async || {
+        let found = read_for_files(running).await;
+        if found.has_leftovers() { Err(found) } else { Ok(found) }
+    };
+    let (Ok(found) | Err(found)) = poll(Deadline::after(LEFTOVERS_LAST), LEFTOVERS_PAUSE, attempt).await;
+    found
 }
 
 /// Compares the `files` with the cluster. `running` has the addresses and logins of the JVMs that run.
@@ -99,69 +92,16 @@ pub(crate) async fn releases(config: &Config, limit: Duration) -> BTreeMap<Broke
     config.nodes_with(Role::Kafka).map(|node| (node.broker, release(&node.name))).collect()
 }
 
-impl OverriddenProperty {
-    fn new(
-        Override { property, on, nodes, differs, text, options, cautions }: Override,
-        tool: &str,
-        leftovers: &[(Resource, String)],
-    ) -> Self {
-        let is_leftover = leftovers.iter().any(|(resource, key)| *resource == on && *key == property);
-        let code = if on == Resource::Cluster { "cluster-default" } else { "broker-override" };
-        let command = options.map_or_else(|| forgotten::RESTART.to_owned(), |options| format!("{tool} {options}"));
-        OverriddenProperty { cautions, code, command, differs, is_leftover, nodes, property, text }
-    }
-
-    fn finding(&self) -> Finding {
-        let weight = if self.differs { Weight::Warn } else { Weight::Advise };
-        // The command comes last, so that it can be copied.
-        let cautions =
-            if self.cautions.is_empty() { String::new() } else { format!(" ({})", self.cautions.join("; ")) };
-        Finding::new(weight, self.code, &self.text, format!("to use the file's value{cautions}: {}", self.command))
-    }
+pub(crate) fn findings(overridden: &Overridden) -> Vec<Finding> {
+    let note = overridden.unknown().map(|text| Finding::new(Weight::Note, "not-known", text, ""));
+    let forgotten =
+        overridden.forgotten.iter().map(|it| Finding::new(Weight::Warn, "retention-forgotten", &it.text, &it.remedy));
+    forgotten.chain(overridden.properties.iter().map(finding)).chain(note).collect()
 }
 
-impl Overridden {
-    pub(crate) fn findings(&self) -> Vec<Finding> {
-        let note = self.unknown().map(|text| Finding::new(Weight::Note, "not-known", text, ""));
-        let forgotten =
-            self.forgotten.iter().map(|it| Finding::new(Weight::Warn, "retention-forgotten", &it.text, &it.remedy));
-        forgotten.chain(self.properties.iter().map(OverriddenProperty::finding)).chain(note).collect()
-    }
-
-    pub(crate) fn has_leftovers(&self) -> bool {
-        self.properties.iter().any(|it| it.is_leftover)
-    }
-
-    pub(crate) fn without_leftovers(mut self) -> Overridden {
-        self.properties.retain(|it| !it.is_leftover);
-        self
-    }
-
-    /// The sentence about the brokers that have not reported.
-    pub(crate) fn unknown(&self) -> Option<String> {
-        let nodes = self.unread.join(", ");
-        (!nodes.is_empty()).then(|| format!("cannot determine whether a dynamic setting overrides the file on {nodes}"))
-    }
-
-    /// Whether a stored value is known to differ from that of the file.
-    pub(crate) fn is_certain(&self) -> bool {
-        self.properties.iter().any(|it| it.differs)
-    }
-
-    /// Why it cannot be said that all nodes run as the configuration says; `None` if they do.
-    pub(crate) fn reservation(&self) -> Option<String> {
-        let is_certain = self.is_certain();
-        let named = self.properties.iter().filter(|it| it.differs == is_certain);
-        let mut names = Vec::from_iter(named.map(|it| it.property.as_str()));
-        names.sort_unstable();
-        names.dedup();
-        match (names.is_empty(), self.unread.is_empty()) {
-            (false, _) if is_certain => {
-                Some(format!("dynamic settings override the configuration: {}", names.join(", ")))
-            }
-            (false, _) => Some(format!("dynamic settings may override the configuration: {}", names.join(", "))),
-            (true, false) => Some(format!("the dynamic settings of {} are unknown", self.unread.join(", "))),
-            (true, true) => None,
-        }
-    }
+fn finding(OverriddenProperty { cautions, code, command, differs, text, .. }: &OverriddenProperty) -> Finding {
+    let weight = if *differs { Weight::Warn } else { Weight::Advise };
+    // The command comes last, so that it can be copied.
+    let cautions = if cautions.is_empty() { String::new() } else { format!(" ({})", cautions.join("; ")) };
+    Finding::new(weight, code, text, format!("to use the file's value{cautions}: {command}"))
 }

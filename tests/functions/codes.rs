@@ -221,7 +221,8 @@ pub fn of_check() -> BTreeSet<String> {
     {
         let text = fs::read_to_string(in_repository(path)).expect("a source file");
         let source = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-        let makes_findings = path.starts_with("src/checks/") || source.contains("Finding::new(");
+        let of_overrides = path == "core/src/apply/overridden.rs";
+        let makes_findings = path.starts_with("src/checks/") || of_overrides || source.contains("Finding::new(");
         let of_certificates = path == "src/cluster/watch/certificates.rs";
         let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9'));
         let is_code = |text: &&str| {

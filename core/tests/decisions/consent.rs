@@ -1,5 +1,5 @@
 //! What each combination of terminal and options confirms. `src/cli/consent_tests.rs` has the way from the command line
-//! to these fields, and `recover_consent.rs` what a command does with a verdict.
+//! to these fields, and `apply/conversation.rs` what a command does with a verdict.
 
 use std::collections::BTreeSet;
 

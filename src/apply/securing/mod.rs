@@ -4,4 +4,4 @@ pub(super) mod node;
 pub mod old_port;
 pub(crate) mod users;
 
-pub use kafka_node_core::apply::securing::{phases, stages};
+pub use kafka_node_core::apply::securing::{closing, phases, stages};
