@@ -3,6 +3,7 @@
 //!
 //! Many readers take a default for what they cannot parse. So JSON is written again and must still have each stored
 //! value, and other files must give the values that `record.py` has caused. The time is that of the recording.
+//! The recorded signatures must fit the recorded key, or else the nodes of two releases would ignore each other.
 //!
 //! Effects: copies the recordings to temporary directories, and reads and changes them there.
 
@@ -18,27 +19,30 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::UnixTime;
+use zookeeper_client::Stat;
 
 use crate::apply::document::ApplyDoc;
 use crate::cert::bundles::{self, Changes, Directory};
 use crate::checks::start_facts::changed_voters;
 use crate::client::zookeeper::config_znode::{ConfigZnode, decoded};
-use crate::client::zookeeper::znode::{APPLY, LOCK, NODES, ROLL, UPGRADE, WATCHDOG};
+use crate::client::zookeeper::znode::{APPLY, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode};
 use crate::cluster::documents::identity::TopicFields;
 use crate::cluster::documents::lock::LockDoc;
+use crate::cluster::documents::proof::{Doubt, Ledger};
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::{json, presence};
 use crate::cluster::store::claims::{Claims, path_and_version};
+use crate::cluster::store::notary::{Notary, Warrant, is_signed};
 use crate::cluster::store::presences::{Presences, TIME};
 use crate::cluster::store::tail::{Entry, Fold};
-use crate::cluster::store::{CLUSTER_STOP, Document, Procedure, origin, stop_order, watchdog};
+use crate::cluster::store::{CLUSTER_STOP, Document, Procedure, origin, stop_order, topic, watchdog};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, Source};
-use crate::jvm::{RunFile, former, started};
+use crate::jvm::{RunFile, former, started, temporary};
 use crate::machine::host::HostRoot;
 use crate::machine::{chosen_logins, last_start, mounts, node_config, node_lock, node_release, protections};
 use crate::membership::had_replicas;
-use crate::model::{BrokerId, NodeFacts, NodeName, PortClients, Presence, Role};
+use crate::model::{Binds, BrokerId, NodeFacts, NodeName, PortClients, Presence, Role};
 use crate::recover::offsets::Expected;
 use crate::recover::tree::Tree;
 use crate::recover::{backup, order};
@@ -59,7 +63,7 @@ const RETIRED_FACTS: [&str; 3] = ["can_wait", "knows_actions", "log_dirs"];
 #[test]
 fn all_that_a_release_has_stored_opens_whole() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/functions/stored");
-    let mut paths = BTreeSet::new();
+    let mut formats = BTreeSet::new();
     let mut failed = Vec::new();
     // One run shows all files that a change has broken.
     let mut attempt = |what: String, open: &mut dyn FnMut()| {
@@ -77,15 +81,17 @@ fn all_that_a_release_has_stored_opens_whole() {
         let mut claims = Claims::default();
         for (index, record) in recording.records.iter().enumerate() {
             let line = format!("{}/documents.jsonl:{}", recording.name, index + 1);
-            attempt(line, &mut || paths.extend(recording.open_record(record, &mut claims)));
+            attempt(line, &mut || formats.extend(recording.open_record(record, &mut claims)));
         }
         if recording.has("etc/certs") {
             attempt(format!("{}/etc/certs", recording.name), &mut || recording.open_certificates());
         }
     }
     assert!(failed.is_empty(), "these do not open whole: {failed:#?}");
-    for path in [LOCK, ROLL, UPGRADE, APPLY, WATCHDOG, CLUSTER_STOP] {
-        assert!(paths.contains(path), "no recording has {path}");
+    for (path, latest) in [(LOCK, 1), (ROLL, 3), (UPGRADE, 3), (APPLY, 4), (WATCHDOG, 1), (CLUSTER_STOP, 1)] {
+        for version in 1..=latest {
+            assert!(formats.contains(&(path.to_owned(), version)), "no recording has version {version} of {path}");
+        }
     }
 }
 
@@ -96,15 +102,37 @@ struct Recording {
     copy: TempDir,
     config: Config,
     records: Vec<Record>,
+    warrant: Warrant,
 }
 
 /// A line of `documents.jsonl` or `quotas.jsonl`.
 #[derive(Deserialize)]
 struct Record {
     znode: Option<String>,
+    czxid: Option<i64>,
+    version: Option<i32>,
     key: Option<String>,
     at: i64,
     value: String,
+}
+
+impl Record {
+    fn as_znode(&self) -> Znode {
+        let stat = Stat {
+            czxid: self.czxid.unwrap(),
+            version: self.version.unwrap(),
+            mzxid: 0,
+            pzxid: 0,
+            ctime: 0,
+            mtime: self.at,
+            cversion: 0,
+            aversion: 0,
+            ephemeral_owner: 0,
+            data_length: 0,
+            num_children: 0,
+        };
+        Znode { data: self.value.clone().into_bytes(), stat: Some(stat) }
+    }
 }
 
 impl Recording {
@@ -124,7 +152,8 @@ impl Recording {
         let source = Source { path: top.join("etc/kafka-node.toml"), node: Some(NODE.to_owned()), host_names: vec![] };
         let config = node_config::load_in_phase(&source).unwrap_or_else(|error| panic!("{name}: {error}"));
         let (release, records) = (name.split('-').next().unwrap().to_owned(), records(&top.join("documents.jsonl")));
-        Recording { name, release, copy, config, records }
+        let warrant = Notary::of(&config).read_warrant();
+        Recording { name, release, copy, config, records, warrant }
     }
 
     fn open(&self, name: &str) {
@@ -136,6 +165,10 @@ impl Recording {
             "etc/conf.d/more.toml" => {
                 assert!(self.config.this_node().properties.iter().any(|it| it.key == "queued.max.requests"))
             }
+            "etc/conf.d/temporary.toml" => {
+                assert!(self.config.this_node().properties.iter().any(|it| it.key == "message.max.bytes"))
+            }
+            "etc/cluster.key" => assert_eq!(self.warrant.keys.fingerprints(), self.published_keys()),
             "etc/conf.d/security.toml" => assert!(self.config.security.enabled),
             _ => match (name.strip_prefix("state/"), name.strip_prefix("etc/certs/")) {
                 (Some(file), _) => self.open_state(file),
@@ -209,6 +242,15 @@ impl Recording {
                 later.user = "a later user".to_owned();
                 assert_eq!(chosen_logins::earlier(config, &later).unwrap().to_string(), text);
             }
+            ("orders-seen", _) => {
+                assert_whole(&text, &self.warrant.ledger);
+                assert!(self.warrant.ledger.is_outdated(ROLL, 0));
+            }
+            ("temporary-settings", _) => {
+                let record = temporary::of_any_run(state_dir).unwrap();
+                assert_whole(&text, &record);
+                assert_eq!(temporary::note(state_dir), [("message.max.bytes".to_owned(), 2_000_000)].into());
+            }
             ("disk-stamps", _) => assert_whole(&text, &stamps::recorded(state_dir)),
             ("last-run", _) => assert_whole(&text, &last_run::read(state_dir)),
             ("had-replicas", _) => assert!(had_replicas::is_marked(state_dir)),
@@ -255,10 +297,10 @@ impl Recording {
         }
     }
 
-    /// Returns the path of the document, if the record has one.
-    fn open_record(&self, record: &Record, claims: &mut Claims) -> Option<String> {
-        let (path, text) = match &record.key {
-            None => (record.znode.clone().unwrap(), record.value.clone()),
+    /// Returns the path of the document and its format version, if the record has one.
+    fn open_record(&self, record: &Record, claims: &mut Claims) -> Option<(String, u64)> {
+        let (path, stored) = match &record.key {
+            None => (record.znode.clone().unwrap(), Document::from(record.as_znode())),
             Some(key) => {
                 let entry = Entry { key: key.clone(), value: record.value.clone(), at: record.at };
                 let (entry, other_cluster) = origin::admit(entry, Some(CLUSTER_ID));
@@ -267,25 +309,55 @@ impl Recording {
                     Some((path, _)) => {
                         claims.add(entry);
                         assert!(claims.is_current(key));
-                        (path.to_owned(), claims.current(path).text)
+                        (path.to_owned(), topic::document(claims, path, Some(CLUSTER_ID)))
                     }
                     None if key == TIME => return None,
                     None => {
                         let presences = Presences::of_all(&[entry]);
-                        (format!("{NODES}/{key}"), presences.of(&NodeName::new(key)).unwrap().value.clone())
+                        let mut presence = Document::default();
+                        presence.text = presences.of(&NodeName::new(key)).unwrap().value.clone().into_bytes();
+                        (format!("{NODES}/{key}"), presence)
                     }
                 }
             }
         };
-        if text.is_empty() {
+        if stored.text.is_empty() {
             return None;
         }
-        self.open_document(&path, &text);
-        Some(path)
+        let document = if is_signed(&path) { self.examined(record, &path, stored) } else { stored };
+        self.open_document(&path, &document);
+        let version = serde_json::from_slice::<Value>(&document.text).unwrap()["v"].as_u64().unwrap();
+        Some((path, version))
     }
 
-    fn open_document(&self, path: &str, text: &str) {
-        let bytes = text.as_bytes();
+    /// The document without its signature, which must fit if the recording has a key.
+    fn examined(&self, record: &Record, path: &str, stored: Document) -> Document {
+        // The recorded serial numbers are those of the last versions, and would make the others replays.
+        let warrant = Warrant { keys: self.warrant.keys.clone(), ledger: Ledger::default() };
+        let document = warrant.examine(path, stored.clone());
+        // The signature covers the transaction that creates a znode, so only the second write can have a valid one.
+        if self.has_key() && record.version != Some(0) {
+            assert_eq!(document.serial.err(), None);
+            let mut altered = stored;
+            altered.text.insert(1, b' ');
+            assert_eq!(warrant.examine(path, altered).serial, Err(Doubt::WrongProof));
+        }
+        document
+    }
+
+    /// The fingerprints in the last presence of the recorded node.
+    fn published_keys(&self) -> Vec<String> {
+        let is_own = |record: &&Record| record.key.as_ref().or(record.znode.as_ref()).unwrap().ends_with(NODE);
+        let keys_in = |record: &Record| {
+            let value = parsed(&record.value);
+            serde_json::from_value(value.get("facts").unwrap_or(&value)["keys"].clone()).ok()
+        };
+        self.records.iter().rev().filter(is_own).find_map(keys_in).unwrap()
+    }
+
+    fn open_document(&self, path: &str, document: &Document) {
+        let bytes = document.text.as_slice();
+        let text = str::from_utf8(bytes).unwrap();
         let mut stored = parsed(text);
         match path {
             LOCK => assert_whole(text, &parsed(&LockDoc::parse(bytes).unwrap().render())),
@@ -298,11 +370,11 @@ impl Recording {
                 assert_eq!(off.unwrap().because, "recorded switch");
             }
             CLUSTER_STOP => {
-                let mut document = Document::default();
-                (document.text, document.number) = (bytes.to_vec(), Some(1));
                 let since = stored["since"].as_str().unwrap();
                 let expected = format!("requested by root on {NODE}, since {since}: recorded stop");
-                assert_eq!(stop_order::cluster_stop(&document).unwrap().unwrap().text, expected);
+                let stop = stop_order::cluster_stop(document).unwrap().unwrap();
+                assert_eq!(stop.text, expected);
+                assert_eq!(stop.binds, if document.serial.is_ok() { Binds::All } else { Binds::Nobody });
             }
             _ => match path.strip_prefix(NODES).and_then(|rest| rest.strip_prefix('/')) {
                 Some(name) if name.starts_with(".facts-") => {
@@ -382,6 +454,10 @@ impl Recording {
 
     fn is_kraft(&self) -> bool {
         self.name.ends_with("-kraft")
+    }
+
+    fn has_key(&self) -> bool {
+        self.has("etc/cluster.key")
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -20,7 +20,7 @@ use super::files::PLAIN_MODE;
 use super::{RunFile, alive};
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+pub(crate) struct Record {
     run: u64,
     settings: Settings,
     note: Note,
@@ -36,7 +36,7 @@ pub fn broker_run(state_dir: &Path) -> Option<RunId> {
     runs.iter().rfind(|record| record.role == Role::Kafka && alive(state_dir, record)).map(|record| record.run)
 }
 
-fn of_any_run(state_dir: &Path) -> Option<Record> {
+pub(crate) fn of_any_run(state_dir: &Path) -> Option<Record> {
     serde_json::from_slice(&capped::read(file(state_dir), capped::LONG).ok()?).ok()
 }
 

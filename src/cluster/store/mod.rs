@@ -29,7 +29,7 @@ mod exchange;
 pub(crate) mod glance;
 pub(crate) mod handover;
 mod news;
-mod notary;
+pub(crate) mod notary;
 pub mod repair;
 pub(crate) mod stop_order;
 pub(crate) mod topic;
@@ -91,7 +91,7 @@ pub(crate) struct Document {
     pub number: Option<i64>,
     place: Place,
     /// That of its proof, once `notary` has found one that holds.
-    serial: Result<u64, Doubt>,
+    pub serial: Result<u64, Doubt>,
 }
 
 impl Document {

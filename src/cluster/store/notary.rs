@@ -34,7 +34,7 @@ const SIGNED: [&str; 5] = [ROLL, UPGRADE, APPLY, CLUSTER_STOP, WATCHDOG];
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
 const LATER_LIMIT: Duration = Duration::from_millis(200);
 
-pub(super) fn is_signed(path: &str) -> bool {
+pub(crate) fn is_signed(path: &str) -> bool {
     SIGNED.contains(&path)
 }
 
@@ -52,7 +52,7 @@ pub struct Notary {
 
 /// The keys and the ledger at one moment. A document must be read after that moment, or it may seem outdated.
 #[derive(Clone, Default)]
-pub(super) struct Warrant {
+pub(crate) struct Warrant {
     pub keys: ClusterKeys,
     pub ledger: Ledger,
 }
@@ -83,6 +83,13 @@ impl Notary {
             let _ = timeout(FIRST_LIMIT, first).await;
             self.has_tried.store(true, Ordering::Relaxed);
         }
+        lock(&self.known).clone().unwrap_or_default()
+    }
+
+    /// As [`Notary::warrant`], without a time limit.
+    #[cfg(test)]
+    pub(crate) fn read_warrant(&self) -> Warrant {
+        self.read(&mut Ledger::default());
         lock(&self.known).clone().unwrap_or_default()
     }
 
@@ -123,7 +130,7 @@ impl Notary {
 
 impl Warrant {
     /// The document as it is `stored` at `path`, without its proof and with the verdict on that.
-    pub(super) fn examine(&self, path: &str, stored: Document) -> Document {
+    pub(crate) fn examine(&self, path: &str, stored: Document) -> Document {
         let missing = if self.keys.is_empty() { Doubt::NoKey } else { Doubt::NoProof };
         let Some((text, Proof { serial, tags })) = Proof::detach(&stored.text) else {
             return Document { serial: Err(missing), ..stored };

@@ -72,11 +72,11 @@ pub struct Topic {
     upkeep: Mutex<Option<(Deadline, ActionMode)>>,
 }
 
-/// The current version of the document at `path`.
-fn document(claims: &Claims, path: &str, leaders: &Leaders<'_>) -> Document {
+/// The current version of the document at `path`, in the cluster with this id.
+pub(crate) fn document(claims: &Claims, path: &str, cluster: Option<&str>) -> Document {
     let Claimed { version, text, .. } = claims.current(path);
     let number = (!text.is_empty()).then_some(i64::try_from(version).unwrap_or(i64::MAX));
-    let place = Place { origin: leaders.cluster().unwrap_or_default().to_owned(), version };
+    let place = Place { origin: cluster.unwrap_or_default().to_owned(), version };
     Document { text: text.into_bytes(), number, place, ..Document::default() }
 }
 
@@ -161,7 +161,8 @@ impl Topic {
         let (claims, now) = self.documents.append(&leaders, deadline, NOW, "").await?;
         // Kafka has no sessions with which the restart token could expire, so it expires by its age.
         let expired = path == TOKEN && age(now, claims.current(path).at) >= TOKEN_LASTS;
-        let (text, answer) = edit(&if expired { Document::default() } else { document(&claims, path, &leaders) })?;
+        let (text, answer) =
+            edit(&if expired { Document::default() } else { document(&claims, path, leaders.cluster()) })?;
         let Some(text) = text else { return Ok(answer) };
         let nonce = signed_nonce(&identity::nonce().map_err(StoreError::Failed)?, leaders.cluster());
         let (key, value) = claims.next(path, &nonce, &text);
@@ -207,7 +208,7 @@ impl Topic {
             tokio::join!(self.documents.read(&leaders, deadline), self.online.publish(&leaders, me, presence));
         let claims = claims.inspect_err(|_| self.route.forget())?;
         let [lock, roll, cluster_stop, upgrade, apply, watchdog] =
-            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| document(&claims, path, &leaders));
+            [LOCK, ROLL, CLUSTER_STOP, UPGRADE, APPLY, WATCHDOG].map(|path| document(&claims, path, leaders.cluster()));
         let others = match others.inspect_err(|_| self.route.forget()) {
             // This node must see the order to stop all nodes even if brokers that already stopped for it make the write
             // fail.
@@ -239,7 +240,7 @@ impl Topic {
     async fn try_registered(&self, deadline: Deadline) -> Result<Registered, StoreError> {
         let leaders = self.find(deadline).await?;
         let claims = self.documents.read(&leaders, deadline).await?;
-        let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| document(&claims, path, &leaders));
+        let [lock, cluster_stop] = [LOCK, CLUSTER_STOP].map(|path| document(&claims, path, leaders.cluster()));
         let online = match self.online.nodes(&leaders).await {
             // With an order to stop all nodes the other supervisors do not matter, and too few brokers may be left for
             // a write.
@@ -267,7 +268,7 @@ impl Topic {
                 return Ok(BTreeMap::new());
             }
             let claims = Claims::of_all(&self.documents.glance(&leaders).await?);
-            Ok(paths.iter().map(|path| (*path, document(&claims, path, &leaders))).collect())
+            Ok(paths.iter().map(|path| (*path, document(&claims, path, leaders.cluster()))).collect())
         };
         let (presences, documents) = tokio::join!(self.online.glance(&leaders), documents);
         Ok(Glance { brokers: Vec::new(), presences, documents, lacks_topic: false })

@@ -27,8 +27,6 @@ from typing import Any
 
 NODE = "kafkanode1"
 ADDRESS = "127.0.0.11"
-SECOND_NODE = "kafkanode2"
-SECOND_ADDRESS = "127.0.0.12"
 ETC = Path("/etc/kafka-node")
 STATE = Path("/var/lib/kafka-node")
 DATA = Path("/srv")
@@ -37,7 +35,7 @@ SMALL_DISK = DATA / "small"
 NOT_READ = re.compile(r"(gc|hs_err|safepoint).*\.log.*|.*\.(hprof|jsa)")
 # The fields whose values choose a variant or a format.
 TAGS = {"v", "is", "kind", "cause", "action"}
-LIMIT_SECONDS = 300
+LIMIT_SECONDS = 900
 
 Record = dict[str, Any]
 
@@ -51,12 +49,13 @@ def main() -> None:
     parser.add_argument("--upgrade-to", type=Path, help="a later kafka-VERSION")
     parser.add_argument(
         "--change",
-        choices=["setting", "securing", "passwords"],
-        help="what apply does: change a setting, secure an open node, or replace the passwords of a secured one",
+        choices=["setting", "temporary", "securing", "passwords"],
+        help="what apply does: change a setting with or without a restart, secure an open node, or replace passwords",
     )
     parser.add_argument("--lost-quorum", action="store_true", help="lose the metadata, and recover it from the backup")
     parser.add_argument("--full-disk", action="store_true", help="fill a disk, and rescue it; only with ZooKeeper")
     parser.add_argument("--pauses", action="store_true", help="add a broker, and let long work pause after one node")
+    parser.add_argument("--together", action="store_true", help="add three brokers, of which two restart at once")
     parser.add_argument("--scratch", type=Path, help=argparse.SUPPRESS)
     args = parser.parse_args()
     if args.scratch:
@@ -67,6 +66,21 @@ def main() -> None:
         # The kernel ends all processes of the namespace with its first one, also after a failure.
         unshare = ["unshare", "--net", "--uts", "--mount", "--pid", "--mount-proc", "--kill-child"]
         sys.exit(subprocess.call([*unshare, sys.executable, *sys.argv, "--scratch", scratch]))
+
+
+def further_brokers(args: argparse.Namespace) -> range:
+    """Their ids. Two brokers go down together only if they share no partition, and kafka-node's topics are on three."""
+    if args.together:
+        return range(2, 5)
+    return range(2, 3 if args.pauses else 2)
+
+
+def name_of(node_id: int) -> str:
+    return f"kafkanode{node_id}"
+
+
+def address_of(node_id: int) -> str:
+    return f"127.0.0.1{node_id}"
 
 
 def isolate(args: argparse.Namespace) -> None:
@@ -86,6 +100,9 @@ def isolate(args: argparse.Namespace) -> None:
     for home in filter(None, [args.kafka, args.upgrade_to]):
         run("mount", "--bind", "-o", "ro", home, folder(f"opt/{home.name}"))
     run("mount", "--bind", "-o", "ro", args.java, folder("opt/java"))
+    # Python loads some of its modules only at their first use.
+    if (python := Path(sys.base_prefix).resolve()).is_relative_to("/opt"):
+        run("mount", "--bind", "-o", "ro", python, folder(str(python.relative_to("/"))))
     shutil.copy(args.program, args.scratch / "opt/kafka-node")
     (args.scratch / "opt/kafka").symlink_to(args.kafka.name)
     run("mount", "--rbind", args.scratch / "opt", "/opt")
@@ -97,7 +114,7 @@ def isolate(args: argparse.Namespace) -> None:
         SMALL_DISK.mkdir()
         run("mount", "-t", "tmpfs", "-o", "size=400m", "small", SMALL_DISK)
         (SMALL_DISK / "kafka").mkdir()
-    hosts = f"127.0.0.1 localhost\n{ADDRESS} {NODE}\n{SECOND_ADDRESS} {SECOND_NODE}"
+    hosts = "127.0.0.1 localhost" + "".join(f"\n{address_of(it)} {name_of(it)}" for it in [1, *further_brokers(args)])
     for name, text in [("machine-id", "0123456789abcdef" * 2), ("hosts", hosts)]:
         Path("/etc", name).unlink(missing_ok=True)
         Path("/etc", name).write_text(text + "\n")
@@ -122,11 +139,12 @@ def configuration(args: argparse.Namespace, release: tuple[int, ...]) -> str:
         '[kafka.properties]\n"log.cleaner.dedupe.buffer.size" = 2097152',
         '[reboot]\nsettle = "1s"',
     ]
-    if args.pauses:
-        lines += [f'[[node]]\nname = "{SECOND_NODE}"\nid = 2\naddress = "{SECOND_ADDRESS}"\nbind = "{SECOND_ADDRESS}"']
-        lines += ['roles = ["kafka"]', '[http]\nlisten = "{address}:9645"']
-    else:
-        lines += [f'[http]\nlisten = "{ADDRESS}:9645"']
+    for node_id in further_brokers(args):
+        name, address = name_of(node_id), address_of(node_id)
+        lines += [f'[[node]]\nname = "{name}"\nid = {node_id}\naddress = "{address}"\nbind = "{address}"']
+        lines += ['roles = ["kafka"]']
+    listen = "{address}" if further_brokers(args) else ADDRESS
+    lines += [f'[http]\nlisten = "{listen}:9645"']
     if release >= (0, 4):
         lines += ["[setup]\nautomatic = false"]
     if release >= (0, 6):
@@ -164,9 +182,9 @@ def start() -> subprocess.Popen[bytes]:
     return subprocess.Popen(["/opt/kafka-node", "run"], cwd="/", env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"})
 
 
-def start_second_node(scratch: Path) -> None:
+def start_broker(node_id: int, scratch: Path) -> None:
     """It has directories of its own at the same paths, and ends with the namespace."""
-    steps = [f"hostname {SECOND_NODE}"]
+    steps = [f"hostname {name_of(node_id)}"]
     for path in [STATE, "/run/kafka-node", DATA / "kafka"]:
         steps += [f"mount --bind {tempfile.mkdtemp(dir=scratch)} {path}"]
     subprocess.Popen(["unshare", "--mount", "--uts", "sh", "-ec", "; ".join([*steps, "exec /opt/kafka-node run"])])
@@ -186,8 +204,11 @@ def record(args: argparse.Namespace) -> None:
         (ETC / "conf.d/security.toml").write_text("[security]\nenabled = true\n")
 
     node = start()
-    if args.pauses:
-        start_second_node(args.scratch)
+    for node_id in further_brokers(args):
+        if node_id == 4 and args.quorum == "kraft":
+            # So it gets no replica, and the first node, from whose disk the documents are read, gets all.
+            wait_for("the topics", lambda: any(DATA.glob("kafka/__kafka_node_presence-*")))
+        start_broker(node_id, args.scratch)
     wait_for("the start", lambda: node.poll() is not None or is_ready())
     if node.poll() is not None:
         sys.exit("the node has not started")
@@ -214,7 +235,7 @@ def operate(args: argparse.Namespace, release: tuple[int, ...], out: Path) -> No
         wait_for("a free lock", lambda: is_ready() and not latest(args.quorum, "lock").get("holders"))
         # In a topic, a presence from before a restart says nothing. A znode is written only when it changes.
         since = time.time() * 1000 if args.quorum == "kraft" else 0
-        for name in [NODE, SECOND_NODE] if args.pauses else [NODE]:
+        for name in map(name_of, [1, *further_brokers(args)]):
             wait_for(f"the presence of {name}", lambda: is_well(args.quorum, name, since))
 
     def finish(work: str, *words: str) -> None:
@@ -231,7 +252,8 @@ def operate(args: argparse.Namespace, release: tuple[int, ...], out: Path) -> No
 
         # While work can still pause, its document has a later format version.
         pause = ["--pause-after-first"] if args.pauses else []
-        command(work, *words, *pause, *(["--yes"] if work != "roll" or release >= (0, 3) else []))
+        together = ["--together", "2"] if args.together else []
+        command(work, *words, *pause, *together, *(["--yes"] if work != "roll" or release >= (0, 3) else []))
         wait_for(f"the end of {work}", is_done)
         settle()
 
@@ -247,6 +269,8 @@ def operate(args: argparse.Namespace, release: tuple[int, ...], out: Path) -> No
         finish("upgrade", "--to", args.upgrade_to.name.removeprefix("kafka-"), "--soak", "1s")
     if args.change == "setting":
         (ETC / "conf.d/more.toml").write_text('[kafka.properties]\n"queued.max.requests" = 400\n')
+    elif args.change == "temporary":
+        (ETC / "conf.d/temporary.toml").write_text('[kafka.properties]\n"message.max.bytes" = 2000000\n')
     elif args.change == "securing":
         (ETC / "conf.d/security.toml").write_text("[security]\nenabled = true\n")
     elif args.change == "passwords":
@@ -310,7 +334,19 @@ def fill_disk(out: Path) -> None:
 
 
 def documents(quorum: str) -> list[Record]:
-    return list(znodes() if quorum == "zookeeper" else topic_records())
+    return list(znodes() if quorum == "zookeeper" else without_lost_claims(topic_records()))
+
+
+def without_lost_claims(records: Iterator[Record]) -> Iterator[Record]:
+    """Of several nodes that claim one version of a document, the first one wins."""
+    versions: set[str] = set()
+    for record in records:
+        if record["key"].startswith("/"):
+            version = record["key"].rpartition("/")[0]
+            if version in versions:
+                continue
+            versions.add(version)
+        yield record
 
 
 def latest(quorum: str, name: str) -> dict[str, Any]:
@@ -329,7 +365,7 @@ def signal_broker(number: signal.Signals) -> None:
         try:
             words = (process / "cmdline").read_bytes().split(b"\0")
             if not (process / "ns/mnt").samefile("/proc/self/ns/mnt"):
-                continue  # of the second node
+                continue  # of another node
         except OSError:
             continue
         if b"kafka.Kafka" in words and not any(b"controller" in word for word in words[-3:]):

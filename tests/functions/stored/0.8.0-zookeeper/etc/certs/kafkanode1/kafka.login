@@ -1,0 +1,1 @@
+org.apache.kafka.common.security.plain.PlainLoginModule required username="kafka-node-acf5dc59" password="f0d1dca228d4f0518ec7dd508c31c325" user_kafka-node-acf5dc59="f0d1dca228d4f0518ec7dd508c31c325" user_admin="a006d3a89ca6dd007f525e1363c0111f";
