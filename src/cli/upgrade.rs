@@ -16,21 +16,22 @@ use crate::apply::document::ApplyDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::Order;
 use crate::cluster::store::repair::Resettable;
-use crate::cluster::store::{Procedure, Store, StoreError, Trust};
+use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
 use crate::model::{Role, systemd_span};
-use crate::upgrade::stages::document::Upgrade;
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 use crate::upgrade::stages::order::Standing;
-use crate::upgrade::stages::stage::Stage;
-use crate::upgrade::work::command::{Begun, Command, Operator, read};
+use crate::upgrade::work::command::{Begun, Command, Operator, Options};
 use crate::upgrade::work::features::for_way_back;
-use crate::upgrade::work::planning::Request;
+use crate::upgrade::work::site::RealSite;
 use crate::workflow::CommandError;
-use crate::workflow::consent::{self, Consent};
+use crate::workflow::consent::{self, Consent, Step};
 use crate::workflow::setup::SetupPlan;
 
-use super::common::{confirm, fail, interrupted, log_change, now, print, terminal, user_and_node, with_store};
+use super::common::{
+    agrees, fail, interrupted, lacks_terminal, log_change, now, print, terminal, user_and_node, with_store,
+};
 use super::display::progress::{End, Screen, online};
 use super::irreversible;
 use super::key::{also_unproven, require_key};
@@ -43,8 +44,6 @@ use super::{Exit, SourceArgs, load_running};
 
 /// How long the command waits for the links after the end. A node learns of its task within 10 s.
 const LINK_LIMIT: Duration = Duration::from_secs(60);
-/// The soak time with `--through`.
-const USUAL_SOAK: Duration = Duration::from_secs(24 * 3600);
 /// Time between two reads of the feature levels, while the command watches.
 const LEVELS_PAUSE: Duration = Duration::from_secs(30);
 
@@ -134,8 +133,22 @@ fn soak(text: &str) -> Result<Duration, String> {
 
 impl UpgradeArgs {
     pub(super) fn consent(&self, terminal: consent::Terminal) -> Consent {
-        let &UpgradeArgs { yes, dry_run, allow_irreversible, .. } = self;
+        let &UpgradeArgs { dry_run, allow_irreversible, .. } = self;
+        let yes = self.yes || matches!(self.verb, Some(UpgradeVerb::Resume { yes: true }));
         Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
+    }
+
+    fn options(&self) -> Options {
+        Options {
+            to: self.to.clone(),
+            soak: self.soak,
+            fast: self.fast,
+            through: self.through,
+            pause_after_first: self.pause_after_first,
+            together: self.together.most(),
+            skipped_features: self.skip_feature.iter().cloned().collect(),
+            retry: self.retry,
+        }
     }
 }
 
@@ -154,16 +167,21 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         Ok(first) => first,
         Err(exit) => return exit,
     };
-    let terminal = Terminal {
-        yes: args.yes,
-        declined: Cell::new(Exit::No),
-        first,
-        plan: RefCell::default(),
-        batch_notes: RefCell::default(),
-    };
     let mut watch = false;
     let exit = with_store(config, async |store| {
-        let command = Command { config, store, operator: &terminal, by: user_and_node(config) };
+        let terminal = Terminal {
+            config,
+            store,
+            consent,
+            together: args.together,
+            declined: Cell::new(Exit::No),
+            first,
+            plan: RefCell::default(),
+            losses: RefCell::default(),
+        };
+        let site = RealSite { config, store };
+        let by = user_and_node(config);
+        let command = Command { config, documents: store, site: &site, operator: &terminal, consent, by };
         let order = match args.verb {
             Some(UpgradeVerb::Status(args)) if args.watch => {
                 watch = true;
@@ -173,67 +191,28 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             Some(UpgradeVerb::Reset(ref args)) => return reset(config, store, Resettable::Upgrade, args).await,
             Some(UpgradeVerb::Pause) => Order::Pause,
             Some(UpgradeVerb::Abort) => Order::Abort,
-            Some(UpgradeVerb::Resume { yes }) => {
-                let agrees = match confirm_final_step(store, yes).await {
-                    Ok(agrees) => agrees,
-                    Err(exit) => return exit,
-                };
-                if let Err(error) = command.end_rest::<ApplyDoc>().await {
-                    return terminal.fail(error);
-                }
-                Order::Resume { agrees }
-            }
+            Some(UpgradeVerb::Resume { .. }) => Order::Resume { agrees: false },
             None if !begins => return status(config, store, args.json).await,
             None => {
-                if let Err(error) = require_key(config, store).await {
-                    return terminal.fail(error);
-                }
-                if let Err(error) = command.check_no_other_work::<ApplyDoc>().await {
-                    return terminal.fail(error);
-                }
-                let examined = match irreversible::examine(config, store, consent, |text| terminal.tell(text)).await {
-                    Ok(examined) => examined,
+                let begun = match command.begin::<ApplyDoc>(&args.options()).await {
+                    Ok(begun) => begun,
                     Err(error) => return terminal.fail(error),
                 };
-                let request = Request {
-                    examined: examined.fingerprint,
-                    to: args.to.clone(),
-                    soak_seconds: args.soak.unwrap_or(USUAL_SOAK).as_secs(),
-                    fast: args.fast,
-                    through: args.through,
-                    pause_after_first: args.pause_after_first,
-                    together: args.together.most(),
-                    pause_before_finish: args.soak.is_none() && !args.through,
-                    is_unattended: args.yes && !args.retry,
-                    skipped_features: args.skip_feature.iter().cloned().collect(),
-                };
-                let brokers = config.nodes_with(Role::Kafka).map(|node| node.name.clone()).collect();
-                terminal.batch_notes.replace(args.together.preview(config, brokers).await);
-                let mut exit = Exit::Yes;
-                let begun = command.begin::<ApplyDoc>(&request, args.dry_run).await;
-                if matches!(begun, Ok(Begun::Started)) {
+                if begun == Begun::Started {
                     let goal = args.to.as_ref().map_or_else(|| "--back".to_owned(), |to| format!("--to {to}"));
                     log_change(&format!("{} has run kafka-node upgrade {goal}", command.by));
+                    watch = !args.detach;
                 }
-                match begun {
-                    Ok(Begun::Started) if args.detach => terminal.tell(
-                        "the upgrade has started; to see its progress, run on any node: kafka-node upgrade status",
-                    ),
-                    Ok(Begun::Started) => watch = true,
-                    Ok(Begun::DryRun) => terminal.tell("nothing was changed: --dry-run"),
-                    Ok(Begun::NothingToDo) => {}
-                    Ok(Begun::NotSetUp) => exit = terminal.first.without_agreement(),
-                    Err(error) => return terminal.fail(error),
-                }
-                let mut plan = terminal.plan.take();
-                plan.irreversible.extend(examined.losses);
-                terminal.first.print_json(plan);
-                return exit;
+                return terminal.report(begun, args.detach);
             }
         };
         let lenient = store.trusting(Trust::Any);
-        let command = Command { store: if order.needs_proof() { store } else { &lenient }, ..command };
-        if let Err(error) = command.order(order).await {
+        let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
+        let given = match order {
+            Order::Resume { .. } => command.resume::<ApplyDoc>().await,
+            Order::Pause | Order::Abort => command.order(order).await,
+        };
+        if let Err(error) = given {
             return terminal.fail(error);
         }
         log_change(&format!("{} has run kafka-node upgrade {}", command.by, order.verb()));
@@ -259,31 +238,26 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
     exit.unwrap_or(Exit::Yes)
 }
 
-struct Terminal {
-    /// Do not ask for confirmation.
-    yes: bool,
+struct Terminal<'a> {
+    config: &'a Config,
+    store: &'a Store,
+    consent: Consent,
+    together: TogetherArgs,
     /// The exit code if the operator did not agree.
     declined: Cell<Exit>,
     first: Opening,
     /// What was shown, for `--json`.
     plan: RefCell<PlanJson>,
-    /// What `--together` means for this cluster.
-    batch_notes: RefCell<Vec<String>>,
+    /// What the configuration files make the brokers delete, for `--json`.
+    losses: RefCell<Vec<String>>,
 }
 
-impl Operator for Terminal {
+impl Operator for Terminal<'_> {
     fn tell(&self, text: &str) {
         self.first.tell(text);
     }
 
     fn show(&self, upgrade: &Upgrade, notes: &[String]) {
-        let mut notes = notes.to_vec();
-        if !upgrade.stages.is_empty() {
-            notes.extend(self.batch_notes.borrow().iter().cloned());
-        }
-        if upgrade.together.is_some() && upgrade.stages.iter().any(|stage| matches!(stage, Stage::Migration(_))) {
-            notes.push("during the migration to KRaft, the nodes restart one at a time".to_owned());
-        }
         notes.iter().for_each(|note| self.tell(&format!("note: {note}")));
         if upgrade.stages.is_empty() {
             self.tell(&format!("nothing to do: every node runs {}", upgrade.to));
@@ -297,7 +271,7 @@ impl Operator for Terminal {
             features: upgrade.features.clone(),
             overridden: Vec::new(),
             steps: steps.collect(),
-            notes,
+            notes: notes.to_vec(),
             irreversible,
             refusals: Vec::new(),
         });
@@ -307,36 +281,64 @@ impl Operator for Terminal {
         self.first.agrees_to(setup)
     }
 
-    fn agrees(&self) -> bool {
-        self.yes
-            || confirm("start the upgrade?", self.first.unchanged()).map_err(|exit| self.declined.set(exit)).is_ok()
+    fn agrees(&self, question: &str) -> bool {
+        let agrees = agrees(question);
+        if !agrees {
+            self.declined.set(fail(Exit::No, self.first.unchanged()));
+        }
+        agrees
+    }
+
+    fn lacks_terminal(&self, step: Step) {
+        self.declined.set(lacks_terminal(step, self.first.unchanged()));
     }
 
     async fn interrupts(&self) {
         interrupted().await;
     }
+
+    async fn require_key(&self) -> Result<(), CommandError> {
+        require_key(self.config, self.store).await
+    }
+
+    async fn examine_files(&self) -> Result<Option<String>, CommandError> {
+        let examined = irreversible::examine(self.config, self.store, self.consent, |text| self.tell(text)).await?;
+        self.losses.replace(examined.losses);
+        Ok(examined.fingerprint)
+    }
+
+    async fn preview_batches(&self) -> Vec<String> {
+        let brokers = self.config.nodes_with(Role::Kafka).map(|node| node.name.clone()).collect();
+        self.together.preview(self.config, brokers).await
+    }
 }
 
-impl Terminal {
+impl Terminal<'_> {
+    /// Prints how `--to` or `--back` has ended, and returns the exit code.
+    fn report(&self, begun: Begun, detaches: bool) -> Exit {
+        let mut exit = Exit::Yes;
+        match begun {
+            Begun::Started if detaches => {
+                self.tell("the upgrade has started; to see its progress, run on any node: kafka-node upgrade status");
+            }
+            Begun::Started | Begun::NothingToDo => {}
+            Begun::DryRun => self.tell("nothing was changed: --dry-run"),
+            Begun::NotSetUp => exit = self.first.without_agreement(),
+        }
+        let mut plan = self.plan.take();
+        plan.irreversible.extend(self.losses.take());
+        self.first.print_json(plan);
+        exit
+    }
+
     fn fail(&self, error: CommandError) -> Exit {
         if error == CommandError::Declined { self.declined.get() } else { self.first.failed(&error) }
     }
 }
 
-/// Asks before the step that has no way back, if that is the next one. Returns whether the operator agrees to it.
-async fn confirm_final_step(store: &Store, yes: bool) -> Result<bool, Exit> {
-    let (doc, roll) = read(store).await.map_err(|error| fail(Exit::Unavailable, &error.to_string()))?;
-    let Some(upgrade) = doc.upgrade.filter(|upgrade| upgrade.waits_for_operator(roll.as_ref())) else {
-        return Ok(false);
-    };
-    let effect = match upgrade.stage() {
-        Some(stage) if !upgrade.awaits_leaving_zookeeper() => stage.to_string(),
-        Some(_) | None => "the cluster cannot return to ZooKeeper after it".to_owned(),
-    };
-    if !yes {
-        confirm(&format!("the next step cannot be undone: {effect}. Continue?"), "nothing was changed")?;
-    }
-    Ok(true)
+/// The upgrade and the last rolling restart.
+async fn read(store: &Store) -> Result<(UpgradeDoc, Option<RollDoc>), StoreError> {
+    store.read_with_roll(REQUEST_TIMEOUT).await
 }
 
 async fn status(config: &Config, store: &Store, json: bool) -> Exit {

@@ -1,8 +1,8 @@
 //! From one release of Kafka to another, and from ZooKeeper to KRaft.
 //!
-//! An upgrade is a stored list of stages, each with a task and a proof (`stages::step`). `work::planning` decides the
-//! list, and `work::tasks` what a node does next. Both are pure, and the simulation runs them. `work::command` and
-//! `work::execute` have their effects.
+//! An upgrade is a stored list of stages, each with a task and a proof (`stages::step`). `work::command` begins it,
+//! `work::planning` decides the list, and `work::tasks` what a node does next. All three are in core, and the simulation
+//! runs them. `work::site` and `work::execute` have their effects.
 
 pub mod kraft;
 pub mod settings;

@@ -2,11 +2,11 @@
 
 pub(crate) mod answer;
 pub(crate) mod choose;
-pub(crate) mod command;
 pub mod execute;
 pub mod features;
 mod keep;
 pub mod next_release;
 pub mod recall;
+pub(crate) mod site;
 
-pub use kafka_node_core::upgrade::work::{planning, tasks};
+pub use kafka_node_core::upgrade::work::{command, planning, tasks};

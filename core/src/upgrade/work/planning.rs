@@ -1,5 +1,5 @@
 //! Decides whether an upgrade that an operator asks for can begin, and with which stages. [`plan`] names one fact after
-//! the other that it needs; `command` finds them out in a cluster, and `tests/sim/upgrade.rs` in a model of one.
+//! the other that it needs; `command` finds them out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
