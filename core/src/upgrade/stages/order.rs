@@ -19,9 +19,14 @@ impl Order {
         Ok(current)
     }
 
-    /// The document after the order, unless `current` was replaced meanwhile.
+    /// The document after the order, unless `current` has ended or was replaced meanwhile.
     pub fn change_upgrade(self, current: &Upgrade, doc: &UpgradeDoc, by: &str) -> Result<UpgradeDoc, Refusal> {
         let stored = doc.upgrade.as_ref().filter(|stored| stored.id == current.id).ok_or(Refusal::Replaced)?;
+        // An abort finds its own result if the reply to an earlier try was lost.
+        let is_repeated = self == Order::Abort && matches!(stored.state, RollState::Aborted { .. });
+        if stored.is_over(None) && !is_repeated {
+            return Err(Refusal::NotInProgress);
+        }
         let upgrade = match self {
             Order::Pause => stored.pause(by),
             Order::Resume { agrees } => stored.resume(agrees),
