@@ -3,11 +3,13 @@
 //! Effects: through `Documents`.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::{Order, Workflow};
 use crate::model::Objection;
 
 use super::error::edit_unless_objected;
 use super::{CommandError, Documents, LongWork};
+
+type ChangeRoll<'a, S> = dyn Fn(&Workflow<S>, &RollDoc) -> RollDoc + Sync + 'a;
 
 /// `change` returns the document after the order. It is stored first: a worker writes a rolling restart first and then
 /// reads the document, so one of them sees what the other has written.
@@ -16,6 +18,30 @@ pub async fn give<W: LongWork>(
     order: Order,
     by: &str,
     change: impl Fn(&W) -> Result<W, Objection>,
+) -> Result<(), CommandError> {
+    pass_on(documents, order, &change, &|flow, roll| order.change_roll(flow, roll, by)).await
+}
+
+/// Ends a pause that a command has made for its own purpose. The rolling restart may have reached the pause after its
+/// first node meanwhile, and only a person ends that one.
+pub async fn withdraw_pause<W: LongWork>(
+    documents: &impl Documents,
+    by: &str,
+    change: impl Fn(&W) -> Result<W, Objection>,
+) -> Result<(), CommandError> {
+    let order = Order::Resume { agrees: false };
+    let change_roll = |flow: &Workflow<W::Stage>, roll: &RollDoc| match roll.awaited() {
+        Some(_) => roll.clone(),
+        None => order.change_roll(flow, roll, by),
+    };
+    pass_on(documents, order, &change, &change_roll).await
+}
+
+async fn pass_on<W: LongWork>(
+    documents: &impl Documents,
+    order: Order,
+    change: &dyn Fn(&W) -> Result<W, Objection>,
+    change_roll: &ChangeRoll<'_, W::Stage>,
 ) -> Result<(), CommandError> {
     let done = "the order was stored";
     let unknown = |error| CommandError::of_edit::<W>(done, &error);
@@ -26,6 +52,6 @@ pub async fn give<W: LongWork>(
     if order == Order::Abort && flow.state == RollState::Running {
         return Ok(());
     }
-    let follow = |roll: Option<&RollDoc>| Ok(order.change_roll(flow, roll.ok_or("there is no rolling restart")?, by));
+    let follow = |roll: Option<&RollDoc>| Ok(change_roll(flow, roll.ok_or("there is no rolling restart")?));
     documents.edit_roll(follow).await.map_err(unknown)
 }

@@ -162,7 +162,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let to = &current.to.kafka;
         if was_running {
             // The releases of the nodes must not change between their answers and the new plan.
-            self.order(Order::Pause).await?;
+            self.order_for(Some(current), Order::Pause).await?;
             self.operator.tell(&format!("paused the upgrade to Kafka {to}"));
         }
         let begun = match self.await_no_node_stopping().await {
@@ -171,7 +171,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         };
         match begun {
             Ok(Begun::NothingToDo) => {
-                self.order(Order::Abort).await?;
+                self.order_for(Some(current), Order::Abort).await?;
                 self.operator.tell(&format!("aborted the upgrade to Kafka {to}, which had not changed any node"));
             }
             Ok(Begun::NotSetUp) | Err(_) if was_running => self.end_pause(current).await,
@@ -205,7 +205,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let last = known.last.as_ref();
         let (_, roll) = self.read().await.map_err(CommandError::unavailable)?;
         if last.is_some_and(|last| last.roll_in_progress(roll.as_ref()).is_some()) {
-            self.order(Order::Abort).await?;
+            self.order_for(last, Order::Abort).await?;
         }
         let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(Objection::from);
         exclusion::begin::<_, Other>(self.documents, &upgrade.id, start).await.map(|_| Begun::Started)

@@ -20,11 +20,20 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
     /// Changes the state of the upgrade, and that of its rolling restart if there is one.
     pub async fn order(&self, order: Order) -> Result<(), CommandError> {
+        self.order_for(None, order).await
+    }
+
+    /// The same, but fails if another upgrade has replaced the one that is `meant`.
+    pub(super) async fn order_for(&self, meant: Option<&Upgrade>, order: Order) -> Result<(), CommandError> {
         let by = self.by.as_str();
-        let (doc, roll) = self.read().await.map_err(|error| ClusterUnavailable.because(error.to_string()))?;
+        let (doc, roll) = self.read_for_order().await?;
         let current = order.check(&doc, roll.as_ref(), by)?;
-        let change = |doc: &UpgradeDoc| order.change_upgrade(current, doc, by).map_err(Objection::from);
+        let change = |doc: &UpgradeDoc| Ok(order.change_upgrade(meant.unwrap_or(current), doc, by)?);
         orders::give(self.documents, order, by, change).await
+    }
+
+    async fn read_for_order(&self) -> Result<(UpgradeDoc, Option<RollDoc>), Objection> {
+        self.read().await.map_err(|error| ClusterUnavailable.because(error.to_string()))
     }
 
     /// Continues the upgrade. If its next stage cannot be undone, that needs consent.
@@ -44,15 +53,24 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
 
     /// Continues the upgrade that this command has `paused`, and tells the operator the result.
     pub(super) async fn end_pause(&self, paused: &Upgrade) {
-        // The first node may have finished meanwhile, and only a person ends the pause after it.
-        let read = self.read().await;
-        if read.is_ok_and(|(_, roll)| paused.own_roll(roll.as_ref()).and_then(RollDoc::awaited).is_some()) {
-            return;
-        }
+        let by = self.by.as_str();
+        let order = Order::Resume { agrees: false };
         let to = &paused.to.kafka;
-        match self.order(Order::Resume { agrees: false }).await {
-            Ok(()) => self.operator.tell(&format!("the upgrade to Kafka {to} continues")),
-            Err(error) => self.operator.tell(&format!("the upgrade to Kafka {to} is still paused: {error}")),
+        let withdraw = async {
+            let (doc, roll) = self.read_for_order().await?;
+            let Some(stored) = doc.upgrade.as_ref().filter(|stored| stored.id == paused.id) else { return Ok(()) };
+            // The first node may have finished meanwhile, and only a person ends the pause after it.
+            if stored.own_roll(roll.as_ref()).and_then(RollDoc::awaited).is_some() {
+                return Ok(());
+            }
+            order.check(&doc, roll.as_ref(), by)?;
+            let change = |doc: &UpgradeDoc| Ok(order.change_upgrade(paused, doc, by)?);
+            orders::withdraw_pause(self.documents, by, change).await?;
+            self.operator.tell(&format!("the upgrade to Kafka {to} continues"));
+            Ok::<(), CommandError>(())
+        };
+        if let Err(error) = withdraw.await {
+            self.operator.tell(&format!("the upgrade to Kafka {to} is still paused: {error}"));
         }
     }
 
