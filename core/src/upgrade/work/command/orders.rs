@@ -48,7 +48,17 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
             self.confirm(&format!("the next step cannot be undone: {effect}. Continue?"))?;
         }
         self.end_rest::<Other>().await?;
-        self.order(Order::Resume { agrees: waiting.is_some() }).await
+        let by = self.by.as_str();
+        let order = Order::Resume { agrees: false };
+        let (doc, roll) = self.read_for_order().await?;
+        let current = order.check(&doc, roll.as_ref(), by)?;
+        let agreed_stage = waiting.map(|upgrade| upgrade.roll_id());
+        let change = |doc: &UpgradeDoc| {
+            // A colleague may have begun that stage while the question was open, so that a later one waits now.
+            let agrees = doc.upgrade.as_ref().is_some_and(|stored| Some(stored.roll_id()) == agreed_stage);
+            Ok(Order::Resume { agrees }.change_upgrade(current, doc, by)?)
+        };
+        orders::give(self.documents, order, by, change).await
     }
 
     /// Continues the upgrade that this command has `paused`, and tells the operator the result.
