@@ -56,10 +56,7 @@ pub async fn ask<W: LongWork, T>(
                     .because("another command has withdrawn the question to the nodes; run this one again")
                     .into()
             }
-            Ok((_, Some(question))) if question.subject != subject => {
-                let text = format!("another kafka-node {} ran at the same time; run this one again", W::COMMAND);
-                break Err(OtherCommand.because(text).into());
-            }
+            Ok((_, Some(question))) if question.subject != subject => break Err(outdated::<W>()),
             Ok((doc, Some(question))) => {
                 if question.id != id {
                     (id, deadline) = (question.id.to_owned(), end.min(documents.now() + limit));
@@ -83,4 +80,9 @@ pub async fn ask<W: LongWork, T>(
     let is_ours = |doc: &W| doc.question().is_some_and(|question| question.id == id);
     let _ = documents.edit(|doc: &W| Ok(if is_ours(doc) { doc.without_question() } else { doc.clone() })).await;
     result
+}
+
+/// The error of a command that cannot use the answers of the nodes, because of another command.
+pub fn outdated<W: LongWork>() -> CommandError {
+    OtherCommand.because(format!("another kafka-node {} ran at the same time; run this one again", W::COMMAND)).into()
 }

@@ -65,6 +65,26 @@ impl Upgrade {
     }
 }
 
+/// How far an upgrade has changed the cluster. The answers of the nodes hold as long as this stays the same.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    begun_stages: usize,
+    /// The nodes that have not begun their step in the last of these stages.
+    waiting_nodes: usize,
+}
+
+impl Upgrade {
+    /// `None` if a node may begin a step at any moment.
+    pub(crate) fn position(&self, roll: Option<&RollDoc>) -> Option<Position> {
+        if *self.current_state(roll) == RollState::Running || self.is_disobeyed(roll) {
+            return None;
+        }
+        let own = self.own_roll(roll);
+        let waiting = own.iter().flat_map(|roll| &roll.steps).filter(|step| step.state == StepState::Waiting);
+        Some(Position { begun_stages: self.done + usize::from(own.is_some()), waiting_nodes: waiting.count() })
+    }
+}
+
 /// The node that has begun its step of the rolling restart, but has not stopped yet. A node that is starting again
 /// reports its new release, even if it does not become healthy.
 pub fn stopping_node<'a>(roll: &'a RollDoc, online: &[OnlineNode]) -> Option<&'a str> {

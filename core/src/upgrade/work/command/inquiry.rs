@@ -11,7 +11,7 @@ use crate::cluster::documents::presence::OnlineNode;
 use crate::config::{Config, ZOOKEEPER_RELEASE};
 use crate::model::ObjectionCode::{ClusterUnavailable, Interrupted, NodeNotStopped, NodeSilent};
 use crate::upgrade::stages::document::UpgradeDoc;
-use crate::upgrade::stages::order::stopping_node;
+use crate::upgrade::stages::order::{Position, stopping_node};
 use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 use crate::upgrade::work::planning::{Known, Need, Question, Request, Way};
@@ -85,16 +85,17 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         self.unless_interrupted(self.poll(PRESENCE_LIMIT, attempt)).await
     }
 
-    pub(super) async fn await_no_node_stopping(&self) -> Result<(), CommandError> {
+    /// Returns the position at which the upgrade then stands.
+    pub(super) async fn await_no_node_stopping(&self) -> Result<Option<Position>, CommandError> {
         let not_stopped = |text: String| CommandError::from(NodeNotStopped.because(text));
         let attempt = async || {
-            let (_, roll) = self.read().await.map_err(|error| not_stopped(error.to_string()))?;
+            let (doc, roll) = self.read().await.map_err(|error| not_stopped(error.to_string()))?;
             let online = self.documents.online().await.map_err(|error| not_stopped(error.to_string()))?;
             match roll.as_ref().and_then(|roll| stopping_node(roll, &online)) {
                 Some(node) => Err(not_stopped(format!(
                     "{node} must restart for the upgrade, but has not stopped yet; run on that node: kafka-node why"
                 ))),
-                None => Ok(()),
+                None => Ok(doc.upgrade.and_then(|upgrade| upgrade.position(roll.as_ref()))),
             }
         };
         self.unless_interrupted(self.poll(CHECK_LIMIT, attempt)).await

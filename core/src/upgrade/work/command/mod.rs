@@ -21,10 +21,11 @@ use crate::model::ObjectionCode::NodeLeaves;
 use crate::plan::release_faults;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
+use crate::upgrade::stages::order::Position;
 use crate::upgrade::stages::stage::Stage;
 use crate::workflow::consent::{Consent, Step, Verdict};
 use crate::workflow::setup::SetupPlan;
-use crate::workflow::{CommandError, Documents, LongWork, exclusion};
+use crate::workflow::{CommandError, Documents, LongWork, exclusion, question};
 
 use super::planning::{Known, Need, Planned, Request, Unplanned, plan, start};
 
@@ -147,7 +148,10 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let intent = Intent { request, known, batch_notes };
         match intent.request.replaces(&intent.known, roll.as_ref())? {
             Some(current) if !self.consent.dry_run => self.replace::<Other>(&intent, current, roll.as_ref()).await,
-            Some(_) | None => self.plan_and_start::<Other>(&intent).await,
+            Some(_) | None => {
+                let position = intent.known.last.as_ref().and_then(|last| last.position(roll.as_ref()));
+                self.plan_and_start::<Other>(&intent, position).await
+            }
         }
     }
 
@@ -166,7 +170,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
             self.operator.tell(&format!("paused the upgrade to Kafka {to}"));
         }
         let begun = match self.await_no_node_stopping().await {
-            Ok(()) => self.plan_and_start::<Other>(intent).await,
+            Ok(position) => self.plan_and_start::<Other>(intent, position).await,
             Err(error) => Err(error),
         };
         match begun {
@@ -180,7 +184,12 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         begun
     }
 
-    async fn plan_and_start<Other: LongWork>(&self, intent: &Intent) -> Result<Begun, CommandError> {
+    /// `position` is that of the last upgrade before the nodes are asked.
+    async fn plan_and_start<Other: LongWork>(
+        &self,
+        intent: &Intent,
+        position: Option<Position>,
+    ) -> Result<Begun, CommandError> {
         let mut known = intent.known.clone();
         let planned = loop {
             known.documents_moved = self.site.have_documents_moved();
@@ -203,9 +212,16 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         self.confirm("start the upgrade?")?;
         let upgrade = planned.upgrade.started(&self.documents.new_id(), &self.by, &self.documents.wall_clock());
         let last = known.last.as_ref();
-        let (_, roll) = self.read().await.map_err(CommandError::unavailable)?;
-        if last.is_some_and(|last| last.roll_in_progress(roll.as_ref()).is_some()) {
-            self.order_for(last, Order::Abort).await?;
+        let (doc, roll) = self.read().await.map_err(CommandError::unavailable)?;
+        // `start` refuses if another upgrade has replaced the last one.
+        if let Some(stored) = doc.upgrade.filter(|stored| last.is_some_and(|last| last.id == stored.id)) {
+            // The operator may take minutes to answer, and a colleague may resume the upgrade meanwhile.
+            if position.is_none() || stored.position(roll.as_ref()) != position {
+                return Err(question::outdated::<UpgradeDoc>());
+            }
+            if stored.roll_in_progress(roll.as_ref()).is_some() {
+                self.order_for(last, Order::Abort).await?;
+            }
         }
         let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(Objection::from);
         exclusion::begin::<_, Other>(self.documents, &upgrade.id, start).await.map(|_| Begun::Started)
