@@ -19,7 +19,7 @@ mod follower;
 #[path = "apply/operator.rs"]
 mod operator;
 #[path = "apply/process.rs"]
-mod process;
+pub mod process;
 #[path = "apply/schedule.rs"]
 mod schedule;
 #[path = "apply/securing.rs"]

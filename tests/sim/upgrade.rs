@@ -2,35 +2,43 @@
 //! operators pause, resume, abort and return. Some upgrades migrate the cluster from ZooKeeper to KRaft. After each
 //! event the invariants must hold.
 //!
-//! The documents and all decisions are the real ones: `upgrade::work::planning`, `upgrade::work::tasks`,
-//! `upgrade::stages` and the rules of a rolling restart. `cluster` models only what a task does and what brokers and
-//! controllers report.
+//! The documents and all decisions are the real ones: `upgrade::work::command`, `upgrade::work::planning`,
+//! `upgrade::work::tasks`, `upgrade::stages` and the rules of a rolling restart. `cluster` models only what a task does
+//! and what brokers and controllers report. A command can die, stall or lose a reply at each request (`session`), and
+//! `interruptions` tries all of these.
 //!
-//! Not simulated: an operator's command is one event.
+//! Not simulated: a node that stays down or does not stop; the key for orders; edits of the configuration; `apply`
+//! while an upgrade rests. Two commands run at the same time only in `interruptions`.
 
 mod cluster;
+mod interruptions;
 mod invariants;
+mod operator;
+mod schedule;
+mod session;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::time::Duration;
 
+use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
-use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::Order;
-use kafka_node_core::model::{MigrationPhase, NodeFacts, NodeName, Release, Rng};
-use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
-use kafka_node_core::upgrade::stages::release_check::CheckAnswer;
-use kafka_node_core::upgrade::stages::stage::Stage;
+use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::config::{self, Config};
+use kafka_node_core::model::{Awaited, MigrationPhase, NodeFacts, NodeName, Release, Rng, WorkCommand};
+use kafka_node_core::upgrade::stages::document::UpgradeDoc;
 use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
-use kafka_node_core::upgrade::work::planning::{Known, Need, Request, Unplanned, Way, plan, start};
 use kafka_node_core::upgrade::work::tasks::Work;
-use kafka_node_core::workflow::setup::NodeSetup;
+
+use self::schedule::Schedule;
+use self::session::Mishap;
 
 const SCHEDULES: u64 = 3000;
-const EVENTS: u32 = 1200;
 const AT: &str = "2026-01-01T02:00:00Z";
-const BY: &str = "root";
-const RELEASES: [&str; 5] = ["2.6.0", "2.8.2", "3.4.1", "3.6.2", "3.9.1"];
+const CLUSTER: &str = "the-cluster";
+const FIRST_RELEASE: &str = "2.6.0";
+const BRIDGE: &str = "3.9.1";
+const RELEASES: [&str; 5] = [FIRST_RELEASE, "2.8.2", "3.4.1", "3.6.2", BRIDGE];
 const KAFKA_4: &str = "4.4.0";
 
 #[derive(Clone, Debug)]
@@ -41,6 +49,8 @@ struct Node {
     chosen: Release,
     boot: u32,
     life: u32,
+    /// The versions of Kafka that it has to download before it can run them.
+    lacks: BTreeSet<String>,
     /// The version of Kafka for which the node has last made class data archives.
     archived: String,
     /// Its broker has run Kafka 4 while the cluster had ZooKeeper.
@@ -61,12 +71,12 @@ impl Node {
     fn presence(&self) -> OnlineNode {
         let line = br#"{"v": 1, "machine": "", "boot": "", "version": "", "well": true, "words": "", "config": ""}"#;
         let parsed = presence::parse(self.name.clone(), line, Duration::ZERO).expect("a presence");
-        OnlineNode { facts: self.facts(), ..parsed }
+        OnlineNode { facts: self.facts(), life: self.life.to_string(), ..parsed }
     }
 }
 
 /// Where the last upgrade must wait for a person, by what the operator has typed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Waits {
     after_first: bool,
     before_finish: bool,
@@ -76,13 +86,27 @@ struct Waits {
     agreed: Vec<String>,
 }
 
-struct World {
+#[derive(Clone)]
+pub struct World {
     rng: Rng,
+    /// In seconds.
+    now: u64,
+    ids: u64,
+    /// Processes crash and stall.
+    has_faults: bool,
     waits: Waits,
-    /// How often an operator has ended a planned wait, by its sentence.
-    resumed: BTreeMap<String, u64>,
+    /// How often each event has happened.
+    counts: BTreeMap<String, u64>,
     nodes: Vec<Node>,
+    /// The configuration of a node in each phase of the migration.
+    configs: BTreeMap<Option<MigrationPhase>, Rc<Config>>,
     doc: UpgradeDoc,
+    /// The ids of all upgrades that were ever stored.
+    started: BTreeSet<String>,
+    /// The change of a colleague.
+    apply: ApplyDoc,
+    /// The chance in percent that such a change begins just before an upgrade is stored.
+    apply_races: u64,
     roll: Option<RollDoc>,
     /// How often each node went down for the present rolling restart, and how often it may.
     steps: Vec<(u32, u32)>,
@@ -106,9 +130,6 @@ struct World {
     forgets: fn(&Task) -> bool,
     /// The first invariant that a task has broken.
     broken: Option<String>,
-    upgrades: u64,
-    migrations: u64,
-    withdrawals: u64,
     story: Vec<String>,
 }
 
@@ -116,13 +137,22 @@ impl World {
     fn new(seed: u64, forgets: fn(&Task) -> bool) -> World {
         let mut rng = Rng::new(seed);
         let size = 1 + rng.below(5) as usize;
-        let first = Release { kafka: "2.6.0".to_owned(), protocol: Some("2.5".to_owned()), migration: None };
+        let mut world = World { forgets, apply_races: 10, ..World::with_nodes(size, rng.next_u64()) };
+        for node in &mut world.nodes {
+            node.lacks.extend([BRIDGE, KAFKA_4].into_iter().filter(|_| rng.chance(10)).map(str::to_owned));
+        }
+        world
+    }
+
+    fn with_nodes(size: usize, seed: u64) -> World {
+        let first = Release { kafka: FIRST_RELEASE.to_owned(), protocol: Some("2.5".to_owned()), migration: None };
         let node = |n: usize| Node {
             name: NodeName::new(format!("kafkanode{n}")),
             runs: first.clone(),
             chosen: first.clone(),
             boot: 0,
             life: 0,
+            lacks: BTreeSet::new(),
             archived: String::new(),
             ran_kafka_4: false,
             reports: false,
@@ -130,11 +160,18 @@ impl World {
             work: None,
         };
         World {
-            rng,
+            rng: Rng::new(seed),
+            now: 0,
+            ids: 0,
+            has_faults: false,
             waits: Waits::default(),
-            resumed: BTreeMap::new(),
+            counts: BTreeMap::new(),
             nodes: (1..=size).map(node).collect(),
+            configs: BTreeMap::new(),
             doc: UpgradeDoc::default(),
+            started: BTreeSet::new(),
+            apply: ApplyDoc::default(),
+            apply_races: 0,
             roll: None,
             steps: vec![(0, 1); size],
             copied: false,
@@ -145,11 +182,8 @@ impl World {
             copies: Vec::new(),
             agreed: false,
             moved: false,
-            forgets,
+            forgets: |_| false,
             broken: None,
-            upgrades: 0,
-            migrations: 0,
-            withdrawals: 0,
             story: Vec::new(),
         }
     }
@@ -166,207 +200,96 @@ impl World {
         self.nodes.iter().map(|node| node.runs.phase())
     }
 
-    fn operate(&mut self) {
-        match self.rng.below(10) {
-            _ if self.is_over() => self.request(),
-            0 => self.order(Order::Pause),
-            1 | 2 => self.order(Order::Abort),
-            3 => self.order(Order::Resume { agrees: false }),
-            4 | 5 => self.request(),
-            _ => self.order(Order::Resume { agrees: true }),
-        }
+    fn count(&mut self, event: &str) {
+        *self.counts.entry(event.to_owned()).or_default() += 1;
+        self.story.push(event.to_owned());
     }
 
-    fn order(&mut self, order: Order) {
-        let Ok(current) = order.check(&self.doc, self.roll.as_ref(), BY).cloned() else { return };
-        let agrees = order == Order::Resume { agrees: true } && current.waits_for_operator(self.roll.as_ref());
-        self.agreed |= agrees && current.stage() == Some(&Stage::Documents);
-        self.waits.agreed.extend(agrees.then(|| current.roll_id()));
-        if let Order::Resume { .. } = order {
-            self.waits.is_unseen = false;
-            if let Some(awaited) = current.awaited(self.roll.as_ref()) {
-                *self.resumed.entry(awaited.to_string()).or_default() += 1;
-            }
-        }
-        self.doc = order.change_upgrade(&current, &self.doc, BY).expect("the same upgrade");
-        self.roll = self.roll.as_ref().map(|roll| order.change_roll(&current, roll, BY));
-        self.story.push(format!("operator: {order:?}"));
-        // A node that failed is tried again.
-        self.steps.iter_mut().for_each(|(_, may)| *may += 1);
+    fn end_of_story(&self) -> String {
+        self.story[self.story.len().saturating_sub(40)..].join("\n")
     }
 
-    /// An operator runs `kafka-node upgrade` on any node, with any release or with `--back`.
-    fn request(&mut self) {
-        let to = if self.rng.chance(45) { KAFKA_4 } else { RELEASES[self.rng.below(RELEASES.len() as u64) as usize] };
-        let request = Request {
-            to: self.rng.chance(60).then(|| to.to_owned()),
-            soak_seconds: self.rng.below(2) * 3600,
-            fast: self.rng.chance(50),
-            through: self.rng.chance(30),
-            pause_after_first: self.rng.chance(15),
-            pause_before_finish: self.rng.chance(15),
-            ..Request::default()
+    /// What a command loads on the node `at`.
+    fn config(&mut self, at: usize) -> Rc<Config> {
+        let phase = self.nodes[at].runs.phase();
+        let read = || {
+            let entry = |(id, node): (u32, &Node)| format!("[[node]]\nname = '{}'\nid = {id}\n", node.name);
+            let text: String = (1..).zip(&self.nodes).map(entry).collect();
+            let files = config::read(&[("kafka-node.toml".into(), &text)], Some(self.nodes[0].name.as_str()), &[]);
+            let migration = phase.map(|phase| (phase, CLUSTER.to_owned()));
+            let config = files.and_then(|files| files.origin.in_phase(migration).config());
+            Rc::new(config.unwrap_or_else(|error| panic!("{error}")))
         };
-        let phase = self.nodes[self.rng.below(self.nodes.len() as u64) as usize].runs.phase();
-        let known = Known {
-            last: self.doc.upgrade.clone(),
-            has_zookeeper: phase != Some(MigrationPhase::Done),
-            uses_controllers: phase >= Some(MigrationPhase::Brokers),
-            documents_moved: self.moved,
-            online: self.nodes.iter().map(Node::presence).collect(),
-            ..Known::default()
-        };
-        let Ok(replaced) = request.replaces(&known, self.roll.as_ref()) else { return };
-        if replaced.is_some() {
-            self.order(Order::Pause);
-        }
-        // A node answers only when it has finished its work.
-        for at in 0..self.nodes.len() {
-            while self.nodes[at].work.is_some() {
-                self.work(at);
-            }
-        }
-        let Some(upgrade) = self.plan(&request, known.clone()).filter(|upgrade| !upgrade.stages.is_empty()) else {
-            return self.order(Order::Resume { agrees: false });
-        };
-        if known.last.as_ref().is_some_and(|last| last.roll_in_progress(self.roll.as_ref()).is_some()) {
-            self.order(Order::Abort);
-        }
-        let upgrade = upgrade.started(&format!("u{}", self.upgrades + 1), "", "");
-        let Ok(doc) = start(&self.doc, known.last.as_ref(), &upgrade) else { return };
-        self.story.push(format!("start {:?}", upgrade.stages));
-        self.doc = doc;
-        self.nodes.iter_mut().for_each(|node| node.has_reported = node.reports);
-        let is_withheld = request.soak_seconds == 0 && self.nodes.iter().any(|node| node.reports);
-        self.waits = Waits {
-            after_first: request.pause_after_first,
-            before_finish: request.pause_before_finish || is_withheld,
-            ..Waits::default()
-        };
-        self.upgrades += 1;
-        self.withdrawals += u64::from(upgrade.returns_to_zookeeper());
-        if upgrade.stages.contains(&Stage::Documents) {
-            self.migrations += 1;
-            self.agreed = upgrade.through || self.moved;
-        }
-    }
-
-    /// Tells the planner what it needs. `None` if it refuses.
-    fn plan(&self, request: &Request, mut known: Known) -> Option<Upgrade> {
-        let answer = |node: &Node| CheckAnswer {
-            node: node.name.to_string(),
-            runs: node.runs.clone(),
-            ran_kafka_4: node.ran_kafka_4,
-            setup: NodeSetup { links: true, ..NodeSetup::default() },
-            ..CheckAnswer::default()
-        };
-        loop {
-            match plan(request, &known) {
-                Ok(planned) => return Some(planned.upgrade),
-                Err(Unplanned::Refused(_)) => return None,
-                Err(Unplanned::Needs(Need::Answers(question))) => {
-                    drop(known.answers.insert(question, self.nodes.iter().map(answer).collect()))
-                }
-                Err(Unplanned::Needs(Need::Setup(..))) => unreachable!("every node has all releases"),
-                Err(Unplanned::Needs(Need::Presences(_))) => unreachable!("every node has a presence"),
-                Err(Unplanned::Needs(Need::Way)) => {
-                    known.way = Some(Way { bridge: "3.9.1".to_owned(), cluster: "the-cluster".to_owned() })
-                }
-                Err(Unplanned::Needs(Need::Settings)) => known.settings = Some(Default::default()),
-                Err(Unplanned::Needs(Need::Features)) => known.features = Some(BTreeMap::new()),
-            }
-        }
-    }
-
-    fn run(&mut self) -> Result<(), String> {
-        for _ in 0..EVENTS {
-            let (at, before) = (self.rng.below(self.nodes.len() as u64) as usize, self.story.len());
-            match self.rng.below(300) {
-                0..4 => self.operate(),
-                4..7 => self.fail(at),
-                7 if self.nodes[at].reports || self.rng.chance(15) => self.nodes[at].reports ^= true,
-                7..25 => self.let_controllers_work(),
-                25..220 => self.work(at),
-                _ => self.follow(at),
-            }
-            if self.story.len() > before {
-                self.check()?;
-            }
-        }
-        // The operator resumes, and nothing fails any more.
-        for _ in 0..2000 {
-            if self.is_over() {
-                break;
-            }
-            self.order(Order::Resume { agrees: true });
-            self.let_controllers_work();
-            for at in 0..self.nodes.len() {
-                self.work(at);
-                self.follow(at);
-            }
-            self.check()?;
-        }
-        match &self.doc.upgrade {
-            Some(upgrade) if !self.is_over() => Err(format!("it never ends: {upgrade:?} {:?}", self.roll)),
-            Some(upgrade) if upgrade.state == RollState::Done => {
-                let other = self.nodes.iter().find(|node| node.runs != upgrade.to);
-                other.map_or(Ok(()), |node| Err(format!("{} runs {}, not {}", node.name, node.runs, upgrade.to)))
-            }
-            Some(_) | None => Ok(()),
-        }
+        Rc::clone(self.configs.entry(phase).or_insert_with(read))
     }
 }
 
 #[test]
 fn upgrades_hold_their_invariants_whatever_fails() {
-    let (schedules, mut failures) =
-        (crate::from_environment("KAFKA_NODE_SIM_UPGRADES").unwrap_or(crate::scaled(SCHEDULES)), BTreeMap::new());
-    let (mut upgrades, mut migrations, mut withdrawals, mut migrated) = (0, 0, 0, 0);
-    let mut resumed = BTreeMap::<String, u64>::new();
+    let schedules = crate::from_environment("KAFKA_NODE_SIM_UPGRADES").unwrap_or(crate::scaled(SCHEDULES));
+    let mut failures = BTreeMap::new();
+    let mut counts = BTreeMap::<String, u64>::new();
     for seed in 0..schedules {
-        let mut world = World::new(seed, |_| false);
-        if let Err(broken) = world.run() {
-            let story = world.story[world.story.len().saturating_sub(40)..].join("\n");
-            failures
-                .entry(broken.chars().take(12).collect::<String>())
-                .or_insert(format!("seed {seed}: {broken}\n{story}\n"));
+        let mut schedule = Schedule::new(World::new(seed, |_| false));
+        let result = schedule.run();
+        let mut world = schedule.world.borrow_mut();
+        if let Err(broken) = result {
+            let kind: String = broken.chars().take(24).collect();
+            failures.entry(kind).or_insert(format!("seed {seed}: {broken}\n{}\n", world.end_of_story()));
         }
-        world.resumed.iter().for_each(|(wait, count)| *resumed.entry(wait.clone()).or_default() += count);
-        upgrades += world.upgrades;
-        migrations += world.migrations;
-        withdrawals += world.withdrawals;
-        migrated += u64::from(world.phases().all(|phase| phase == Some(MigrationPhase::Done)));
+        if world.phases().all(|phase| phase == Some(MigrationPhase::Done)) {
+            world.count("cluster without ZooKeeper");
+        }
+        world.counts.iter().for_each(|(event, count)| *counts.entry(event.clone()).or_default() += count);
     }
     assert!(failures.is_empty(), "{}", failures.into_values().collect::<String>());
-    println!(
-        "{upgrades} upgrades, {migrations} migrations, {withdrawals} ways back, {migrated} clusters without ZooKeeper"
-    );
-    assert!(migrations > schedules / 6 && withdrawals > schedules / 15 && migrated > schedules / 15);
-    assert!(upgrades > schedules, "only {upgrades} upgrades");
-    assert!(resumed.len() == 3 && resumed.values().all(|count| *count > schedules / 100), "{resumed:?}");
+    println!("sim: {schedules} schedules of upgrades: {counts:?}");
+    // Each event must happen more often than once in so many schedules, and so at least once.
+    let expect = |event: &str, once_in: u64| {
+        let count = counts.get(event).copied().unwrap_or_default();
+        assert!(count > schedules / once_in, "only {count} times: {event}");
+    };
+    expect("upgrade", 1);
+    expect("migration", 6);
+    expect("withdrawal", 15);
+    expect("cluster without ZooKeeper", 15);
+    for awaited in [Awaited::AfterFirstNode(WorkCommand::Upgrade), Awaited::BeforeFinish, Awaited::FinishWithheld] {
+        expect(&format!("resume: {awaited:?}"), 100);
+    }
+    for mishap in Mishap::ALL {
+        expect(&format!("{mishap:?}"), 15);
+    }
+    for event in ["crash", "repeated command", "setup"] {
+        expect(event, 15);
+    }
+    expect("way back that does not begin", 100);
+    expect("admission by a node", 15);
+    expect("upgrade that its command withdraws", 15);
 }
 
 #[test]
 fn a_task_that_is_left_out_breaks_an_invariant() {
-    type Flaw = (fn(&Task) -> bool, &'static str);
+    // The number is the seed that caught the flaw last time, which saves the search.
+    type Flaw = (fn(&Task) -> bool, &'static str, u64);
     let flaws: [Flaw; 10] = [
-        (|task| *task == Task::ChangeController, "ZooKeeper lacked a write"),
-        (|task| *task == Task::MakeTopic, "before the topic existed"),
-        (|task| *task == Task::Prove(Proof::Phase(MigrationPhase::Copying)), "before the metadata was copied"),
-        (|task| *task == Task::Prove(Proof::SameMetadata), "while its metadata differed"),
-        (|task| *task == Task::Prove(Proof::MayWithdraw), "before ZooKeeper had its last changes"),
-        (|task| *task == Task::ClearZnodes, "it never ends"),
+        (|task| *task == Task::ChangeController, "ZooKeeper lacked a write", 1),
+        (|task| *task == Task::MakeTopic, "before the topic existed", 0),
+        (|task| *task == Task::Prove(Proof::Phase(MigrationPhase::Copying)), "before the metadata was copied", 18),
+        (|task| *task == Task::Prove(Proof::SameMetadata), "while its metadata differed", 104),
+        (|task| *task == Task::Prove(Proof::MayWithdraw), "before ZooKeeper had its last changes", 87),
+        (|task| *task == Task::ClearZnodes, "it never ends", 3),
         (
             |task| matches!(task, Task::ClearZnodes | Task::Prove(Proof::Phase(MigrationPhase::Withdrawn))),
             "had no controller",
+            0,
         ),
-        (|task| *task == Task::KeepCopy, "without a copy"),
-        (|task| *task == Task::Record(Change::LeavesZooKeeper), "still offered the way back"),
-        (|task| matches!(task, Task::MakeArchives(_)), "without class data archives"),
+        (|task| *task == Task::KeepCopy, "without a copy", 0),
+        (|task| *task == Task::Record(Change::LeavesZooKeeper), "still offered the way back", 0),
+        (|task| matches!(task, Task::MakeArchives(_)), "without class data archives", 0),
     ];
-    for (forgets, invariant) in flaws {
-        let is_caught =
-            (0..SCHEDULES).any(|seed| World::new(seed, forgets).run().is_err_and(|it| it.contains(invariant)));
-        assert!(is_caught, "no schedule broke: {invariant}");
+    for (forgets, invariant, first) in flaws {
+        let breaks = |seed| Schedule::new(World::new(seed, forgets)).run().is_err_and(|it| it.contains(invariant));
+        let seed = (first..first + SCHEDULES).find(|seed| breaks(*seed));
+        println!("seed {} broke: {invariant}", seed.unwrap_or_else(|| panic!("no schedule broke: {invariant}")));
     }
 }

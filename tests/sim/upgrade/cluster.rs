@@ -1,12 +1,16 @@
 //! The model of the cluster: what each task of an upgrade does to it, and what its brokers and controllers confirm.
 
+use kafka_node_core::apply::document::{self as apply, Parts};
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::RollDoc;
-use kafka_node_core::model::{MigrationPhase, NodeName, RollTask, RollVerb, StepResult};
+use kafka_node_core::cluster::documents::workflow::Workflow;
+use kafka_node_core::model::{MigrationPhase, NodeName, ObjectionCode, RollTask, RollVerb, StepResult};
 use kafka_node_core::upgrade::stages::link::Link;
+use kafka_node_core::upgrade::stages::release_check::{CheckAnswer, ReleaseCheck};
 use kafka_node_core::upgrade::stages::stage::Stage;
 use kafka_node_core::upgrade::stages::step::{Change, Proof, Task};
 use kafka_node_core::upgrade::work::tasks::Work;
+use kafka_node_core::workflow::setup::NodeSetup;
 
 use super::{AT, World};
 
@@ -34,6 +38,42 @@ impl World {
         let work = Work { kind: task.work, node, upgrade, roll };
         let tasks = work.tasks(&self.names()).into_iter().filter(|task| !(self.forgets)(task)).collect();
         self.nodes[at].work = Some((work, tasks));
+    }
+
+    /// The answer of a node to the question of a command.
+    pub(super) fn answer(&mut self, at: usize, check: &ReleaseCheck) -> CheckAnswer {
+        let node = &mut self.nodes[at];
+        let mut answer = CheckAnswer { node: node.name.to_string(), ..CheckAnswer::default() };
+        if check.sets_up {
+            if node.lacks.remove(&check.kafka) {
+                self.count("setup");
+            }
+            return answer;
+        }
+        let mut setup = NodeSetup { links: true, ..NodeSetup::default() };
+        if node.lacks.contains(&check.kafka) {
+            setup.steps.push(format!("download Kafka {}", check.kafka));
+            answer.add_problem(ObjectionCode::ReleaseUnsuitable.because("it is not unpacked"));
+        }
+        CheckAnswer { runs: node.runs.clone(), ran_kafka_4: node.ran_kafka_4, setup, ..answer }
+    }
+
+    /// A colleague starts a change, unless an upgrade excludes it.
+    pub(super) fn begin_apply(&mut self) {
+        if !self.is_over() {
+            return;
+        }
+        self.apply.change = Some(apply::Change {
+            flow: Workflow::new(vec![kafka_node_core::apply::stage::Stage::DynamicQuorum]),
+            fingerprint: String::new(),
+            throttle: 0,
+            workers: Vec::new(),
+            beat: 0,
+            moving: Default::default(),
+            rests: false,
+            parts: Parts::default(),
+        });
+        self.story.push("a colleague runs apply".to_owned());
     }
 
     fn names(&self) -> Vec<NodeName> {
@@ -149,6 +189,7 @@ impl World {
                     next.kafka <= node.runs.kafka || next.kafka == node.archived,
                     "a release starts without class data archives",
                 );
+                self.require(!node.lacks.contains(&next.kafka), "a node restarts with a release that it lacks");
                 let must_wait = self.waits.before_finish && work.upgrade.irreversible().next().is_some();
                 let keeps_protocol = next.protocol == work.upgrade.stages[work.upgrade.done].after(&node.runs).protocol;
                 self.require(keeps_protocol || !must_wait, "a restart raised the protocol ahead of its stage");
@@ -188,7 +229,7 @@ impl World {
         self.has_lost_write &= self.copied;
     }
 
-    fn require(&mut self, is_true: bool, broken: &str) {
+    pub(super) fn require(&mut self, is_true: bool, broken: &str) {
         if !is_true {
             self.broken.get_or_insert_with(|| broken.to_owned());
         }

@@ -2,10 +2,12 @@
 //! (docs/guides/upgrades.md).
 
 use kafka_node_core::cluster::documents::procedure::Procedure;
+use kafka_node_core::cluster::documents::roll::RollState;
 use kafka_node_core::model::{MigrationPhase, Release};
 use kafka_node_core::plan::inter_broker::InterBroker;
 use kafka_node_core::upgrade::stages::document::Upgrade;
 use kafka_node_core::upgrade::stages::stage::Stage;
+use kafka_node_core::workflow::LongWork;
 
 use super::{KAFKA_4, RELEASES, World};
 
@@ -24,16 +26,46 @@ impl World {
             return Err(format!("{} was restarted twice in one stage", self.nodes[at].name));
         }
         let Some(upgrade) = self.doc.upgrade.as_ref().filter(|_| !self.is_over()) else { return Ok(()) };
-        if self.phases().any(|phase| phase.is_some()) {
-            return Ok(()); // `Upgrade::withdraw` decides about the way back, and `run` tries it
+        if self.apply.change.is_some() && !upgrade.is_tentative {
+            return Err("an upgrade runs beside a change of apply".to_owned());
         }
-        let seen = self.doc.seen_by(&self.nodes[0].name, self.roll.as_ref()).expect("it is in progress");
+        if self.phases().any(|phase| phase.is_some()) {
+            return Ok(()); // `Upgrade::withdraw` decides about the way back, and the operator tries it
+        }
+        // A node that has to answer a question sees only that.
+        let seen =
+            self.doc.without_question().seen_by(&self.nodes[0].name, self.roll.as_ref()).expect("it is in progress");
         let nodes = self.nodes.iter().map(|node| (node.name.to_string(), node.runs.clone())).collect();
         let stages = Upgrade::plan(upgrade.from.clone(), nodes, false, 0).flow.stages;
         if seen.reversible && stages.iter().any(|it| matches!(it, Stage::Protocol(_))) && !self.is_older(upgrade) {
             return Err(format!("the way back is said to be supported, but needs {stages:?}"));
         }
         Ok(())
+    }
+
+    /// What an interrupted command has left, and the nodes must clear up without an operator. A question that all nodes
+    /// have answered costs nothing, and the next one replaces it.
+    pub(super) fn leftover(&self) -> Option<&'static str> {
+        if self.doc.check.as_ref().is_some_and(|check| check.answers.len() < self.nodes.len()) {
+            return Some("a question stays open");
+        }
+        let upgrade = self.doc.upgrade.as_ref()?;
+        if upgrade.is_tentative && !self.is_over() {
+            return Some("an upgrade that was never admitted still excludes other work");
+        }
+        upgrade.is_disobeyed(self.roll.as_ref()).then_some("a rolling restart ignores a pause or an abort")
+    }
+
+    /// What holds after the operator has resumed each wait.
+    pub(super) fn check_end(&self) -> Result<(), String> {
+        match &self.doc.upgrade {
+            Some(upgrade) if !self.is_over() => Err(format!("it never ends: {upgrade:?} {:?}", self.roll)),
+            Some(upgrade) if upgrade.state == RollState::Done => {
+                let other = self.nodes.iter().find(|node| node.runs != upgrade.to);
+                other.map_or(Ok(()), |node| Err(format!("{} runs {}, not {}", node.name, node.runs, upgrade.to)))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn check_migration(&self) -> Result<(), String> {
