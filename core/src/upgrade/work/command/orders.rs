@@ -9,6 +9,7 @@ use crate::cluster::documents::workflow::Order;
 use crate::model::Objection;
 use crate::model::ObjectionCode::ClusterUnavailable;
 use crate::upgrade::stages::document::{NodeProgress, Upgrade, UpgradeDoc};
+use crate::upgrade::stages::refusal::Refusal;
 use crate::upgrade::work::planning::Question;
 use crate::workflow::{CommandError, Documents, LongWork, orders};
 
@@ -73,7 +74,10 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
             if stored.own_roll(roll.as_ref()).and_then(RollDoc::awaited).is_some() {
                 return Ok(());
             }
-            order.check(&doc, roll.as_ref(), by)?;
+            // Unlike `Order::check`, this accepts a rolling restart that runs: a node may have begun it just now.
+            if stored.is_over(roll.as_ref()) {
+                return Err(Refusal::NotInProgress.into());
+            }
             let change = |doc: &UpgradeDoc| Ok(order.change_upgrade(paused, doc, by)?);
             orders::withdraw_pause(self.documents, by, change).await?;
             self.operator.tell(&format!("the upgrade to Kafka {to} continues"));
