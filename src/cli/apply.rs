@@ -22,7 +22,7 @@ use crate::apply::securing::users;
 use crate::apply::watch::{Conclusion, Ending, Watch};
 use crate::apply::{inquiry, paused_cleaning, side_effects};
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::OperatorOrder;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
 use crate::config::Config;
@@ -230,14 +230,14 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
             Some(ApplyVerb::Status(args)) if args.watch => return watch(config, store).await,
             Some(ApplyVerb::Status(args)) => return status(config, store, args.json).await,
             Some(ApplyVerb::Reset(args)) => return reset(config, store, Resettable::Apply, args).await,
-            Some(ApplyVerb::Pause) => (Order::Pause, None),
+            Some(ApplyVerb::Pause) => (OperatorOrder::Pause, None),
             Some(ApplyVerb::Resume { throttle: None, force }) => match may_close(config, store, *force).await {
-                Ok(agrees) => (Order::Resume { agrees }, None),
+                Ok(agrees) => (OperatorOrder::Resume { agrees }, None),
                 Err(error) => return first.failed(&error),
             },
-            Some(ApplyVerb::Resume { throttle, .. }) => (Order::Resume { agrees: false }, *throttle),
+            Some(ApplyVerb::Resume { throttle, .. }) => (OperatorOrder::Resume { agrees: false }, *throttle),
             Some(ApplyVerb::Abort { .. }) => match may_abort(config, &lenient, consent).await {
-                Ok(()) => (Order::Abort, None),
+                Ok(()) => (OperatorOrder::Abort, None),
                 Err(error) => return first.failed(&error),
             },
         };

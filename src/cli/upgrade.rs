@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use crate::apply::document::ApplyDoc;
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::OperatorOrder;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust};
 use crate::config::Config;
@@ -189,9 +189,9 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             }
             Some(UpgradeVerb::Status(args)) => return status(config, store, args.json).await,
             Some(UpgradeVerb::Reset(ref args)) => return reset(config, store, Resettable::Upgrade, args).await,
-            Some(UpgradeVerb::Pause) => Order::Pause,
-            Some(UpgradeVerb::Abort) => Order::Abort,
-            Some(UpgradeVerb::Resume { .. }) => Order::Resume { agrees: false },
+            Some(UpgradeVerb::Pause) => OperatorOrder::Pause,
+            Some(UpgradeVerb::Abort) => OperatorOrder::Abort,
+            Some(UpgradeVerb::Resume { .. }) => OperatorOrder::Resume { agrees: false },
             None if !begins => return status(config, store, args.json).await,
             None => {
                 let begun = match command.begin::<ApplyDoc>(&args.options()).await {
@@ -209,14 +209,14 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
         let lenient = store.trusting(Trust::Any);
         let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
         let given = match order {
-            Order::Resume { .. } => command.resume::<ApplyDoc>().await,
-            Order::Pause | Order::Abort => command.order(order).await,
+            OperatorOrder::Resume { .. } => command.resume::<ApplyDoc>().await,
+            OperatorOrder::Pause | OperatorOrder::Abort => command.order(order).await,
         };
         if let Err(error) = given {
             return terminal.fail(error);
         }
         log_change(&format!("{} has run kafka-node upgrade {}", command.by, order.verb()));
-        if order == Order::Abort {
+        if order == OperatorOrder::Abort {
             command.await_settled().await;
         }
         status(config, store, false).await;

@@ -40,7 +40,7 @@ use super::reader::Watches;
 use super::run_file::RunWriter;
 use super::run_task::RunTask;
 use super::sweep::{SweepResult, SweptRun, end};
-use super::{Order, RunRecord, RunStore, find_process, renewal};
+use super::{RunOrder, RunRecord, RunStore, find_process, renewal};
 
 /// Delay before a process is checked again if its state could not be determined. Waiting is better than starting a
 /// second JVM beside a running one.
@@ -91,7 +91,7 @@ pub struct Children {
 #[derive(Debug)]
 struct RunHandle {
     run: RunId,
-    orders: mpsc::UnboundedSender<Order>,
+    orders: mpsc::UnboundedSender<RunOrder>,
     watches: Watches,
     /// `Some` while the process is running.
     pid: watch::Receiver<Option<i32>>,
@@ -204,7 +204,7 @@ impl Children {
         spec: ServiceSpec,
         run: RunId,
         watches: Watches,
-        start: impl FnOnce(RunTask, mpsc::UnboundedReceiver<Order>) -> JoinHandle<()>,
+        start: impl FnOnce(RunTask, mpsc::UnboundedReceiver<RunOrder>) -> JoinHandle<()>,
     ) {
         let role = spec.role();
         let (orders, receiver) = mpsc::unbounded_channel();
@@ -235,12 +235,12 @@ impl Children {
     }
 
     /// Sends an order to `run`, which executes it as soon as its process exists.
-    pub fn order(&self, role: Role, run: RunId, order: Order) {
+    pub fn order(&self, role: Role, run: RunId, order: RunOrder) {
         self.deferred_order(role, run, order)();
     }
 
     /// Like [`Children::order`], but returns a function that sends the order later.
-    pub fn deferred_order(&self, role: Role, run: RunId, order: Order) -> impl FnOnce() + Send + 'static {
+    pub fn deferred_order(&self, role: Role, run: RunId, order: RunOrder) -> impl FnOnce() + Send + 'static {
         let orders = self.handle(role, run).map(|handle| handle.orders.clone());
         move || {
             // The task ends only after the process has exited; then there is nothing left to signal.
@@ -355,7 +355,7 @@ impl Children {
             let _ = archiving.await; // returns within a moment
         }
         for (_, handle) in std::mem::take(&mut self.runs) {
-            let _ = handle.orders.send(Order::HandOver);
+            let _ = handle.orders.send(RunOrder::HandOver);
             let _ = handle.task.await;
         }
         self.writer.flush().await;
@@ -524,8 +524,8 @@ mod tests {
         on_a_loop(async {
             let (mut children, mut events) = shells(dir.path(), "exec sleep 600", "exit 0");
             children.spawn(Arc::clone(&children.plan), Role::ZooKeeper, RUN);
-            children.order(Role::ZooKeeper, RunId(6), Order::Terminate); // an earlier run: the order has no effect
-            children.order(Role::ZooKeeper, RUN, Order::Terminate);
+            children.order(Role::ZooKeeper, RunId(6), RunOrder::Terminate); // an earlier run: the order has no effect
+            children.order(Role::ZooKeeper, RUN, RunOrder::Terminate);
             assert!(matches!(next(&mut events).await, Event::Spawned { .. }));
             let end = end(&mut events).await;
             assert!(matches!(end, Event::Exited { run: RUN, status: ExitStatus::Signal(15), .. }), "{end:?}");

@@ -39,5 +39,5 @@ pub use pipes::{
 };
 pub use run_file::{RunFile, RunFileError, RunRecord, RunStore, alive, find_process, running_roles};
 pub use run_process::{RunProcess, adopt, spawn};
-pub use run_task::Order;
+pub use run_task::RunOrder;
 pub use sweep::{SweepReport, SweepResult, SweptRun, sweep};

@@ -54,7 +54,7 @@ const ADOPT_AGAIN: Duration = Duration::from_secs(1);
 
 /// Orders from the loop to the task of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum RunOrder {
     Terminate,
     /// Does nothing while `Terminate` is deferred.
     TerminateAgain,
@@ -87,7 +87,7 @@ pub struct RunTask {
 
 impl RunTask {
     /// Starts the process, and follows it until it exits.
-    pub async fn start(mut self, orders: mpsc::UnboundedReceiver<Order>) {
+    pub async fn start(mut self, orders: mpsc::UnboundedReceiver<RunOrder>) {
         let (role, run) = (self.role, self.run);
         self.renew_plan().await;
         match self.spawn().await {
@@ -102,7 +102,7 @@ impl RunTask {
     }
 
     /// Adopts the process of `record`, and follows it until it exits.
-    pub async fn adopt(self, record: RunRecord, orders: mpsc::UnboundedReceiver<Order>) {
+    pub async fn adopt(self, record: RunRecord, orders: mpsc::UnboundedReceiver<RunOrder>) {
         let (role, run) = (self.role, self.run);
         let mut logged = false;
         let process = loop {
@@ -139,7 +139,12 @@ impl RunTask {
         self.follow(process, baseline, orders).await;
     }
 
-    async fn follow(self, process: RunProcess, mut baseline: Option<Baseline>, orders: mpsc::UnboundedReceiver<Order>) {
+    async fn follow(
+        self,
+        process: RunProcess,
+        mut baseline: Option<Baseline>,
+        orders: mpsc::UnboundedReceiver<RunOrder>,
+    ) {
         let (role, run) = (self.role, self.run);
         let start_time = process.id.start_time;
         let Some(status) = self.wait_for_exit(process, &mut baseline, orders).await else { return };
@@ -234,7 +239,7 @@ impl RunTask {
         &self,
         mut process: RunProcess,
         baseline: &mut Option<Baseline>,
-        mut orders: mpsc::UnboundedReceiver<Order>,
+        mut orders: mpsc::UnboundedReceiver<RunOrder>,
     ) -> Option<ExitStatus> {
         let (role, run) = (self.role, self.run);
         let (stage, stages) = watch::channel(Stage::Running);
@@ -273,14 +278,14 @@ impl RunTask {
             tokio::select! {
                 status = process.wait() => break status,
                 Some(order) = orders.recv() => match order {
-                    Order::TerminateAgain if !is_terminated => {}
-                    Order::Terminate | Order::TerminateAgain => {
+                    RunOrder::TerminateAgain if !is_terminated => {}
+                    RunOrder::Terminate | RunOrder::TerminateAgain => {
                         is_terminated = true;
                         process.terminate();
                     }
-                    Order::Kill => process.kill_group(),
-                    Order::Dump => process.dump(),
-                    Order::HandOver => {
+                    RunOrder::Kill => process.kill_group(),
+                    RunOrder::Dump => process.dump(),
+                    RunOrder::HandOver => {
                         let _ = stage.send(Stage::HandedOver);
                         for reader in readers {
                             let _ = reader.await;

@@ -28,7 +28,7 @@ use crate::start_guard::copies::LogEnd;
 use crate::start_guard::guard;
 
 use super::copy::{self, names_in, zookeeper_directories};
-use super::installation::{Effect, Found, Order, effects};
+use super::installation::{Effect, Found, RecoveryOrder, effects};
 use super::order::{self, make_empty_directory, remove_directory};
 
 const ASK_LIMIT: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ pub(crate) fn carry_out(config: &Config) -> Result<Option<Outcome>, String> {
     Ok(Some(Outcome::Dropped(reason)))
 }
 
-fn look(config: &Config, order: &Order) -> Result<Found, String> {
+fn look(config: &Config, order: &RecoveryOrder) -> Result<Found, String> {
     copy::require_mounted(config)?;
     let (asked, member) = (config.clone(), order.member);
     let others = block_on(Deadline::after(ASK_LIMIT), async move || other_voters(&asked, member).await);
@@ -80,11 +80,11 @@ fn end(config: &Config) -> Result<Option<LogEnd>, String> {
 }
 
 /// Where the controller's former log stays.
-fn kept(config: &Config, order: &Order) -> PathBuf {
+fn kept(config: &Config, order: &RecoveryOrder) -> PathBuf {
     config.paths.state_dir.join("kept").join(format!("metadata.{}", order.made_at))
 }
 
-fn perform(config: &Config, order: &Order, effect: Effect) -> Result<(), String> {
+fn perform(config: &Config, order: &RecoveryOrder, effect: Effect) -> Result<(), String> {
     let log = controller_log(config);
     // Kafka refuses an unknown directory among its partitions, but deletes one whose name ends like this.
     let [draft, former] = [1, 2].map(|number| log.with_file_name(format!("__kafka_node-0.{number:032}-delete")));
@@ -161,7 +161,7 @@ fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-fn format(config: &Config, order: &Order) -> Result<(), String> {
+fn format(config: &Config, order: &RecoveryOrder) -> Result<(), String> {
     let plan = plan_here(config.clone()).map_err(|finding| finding.text)?;
     let Some(wanted) = order.directory.as_deref().and_then(DirectoryId::parse) else {
         return directory::identify(&plan);

@@ -1,5 +1,5 @@
-//! The directory `recovery` in `state_dir`, by which `kafka-node recover` passes an [`Order`] and its files to the next
-//! supervisor. The order is written last and removed first, so its files are whole whenever it exists.
+//! The directory `recovery` in `state_dir`, by which `kafka-node recover` passes an [`RecoveryOrder`] and its files to
+//! the next supervisor. The order is written last and removed first, so its files are whole whenever it exists.
 //!
 //! Effects: reads, writes and removes files there.
 
@@ -18,7 +18,7 @@ use crate::machine::host::as_owner_of;
 
 use super::backup::Manifest;
 use super::copy::Files;
-use super::installation::{ORDER_VERSION, Order, VALIDITY};
+use super::installation::{ORDER_VERSION, RecoveryOrder, VALIDITY};
 use super::offsets::Expected;
 
 /// The metadata has the hashes of passwords.
@@ -35,14 +35,20 @@ pub(super) fn files(config: &Config) -> PathBuf {
 }
 
 /// An order that cannot be read, or that a later kafka-node has written, counts as none. Blocks.
-pub(crate) fn read(config: &Config) -> Option<Order> {
-    let order: Order = serde_json::from_slice(&capped::read(place(config, "order.json"), capped::LONG).ok()?).ok()?;
+pub(crate) fn read(config: &Config) -> Option<RecoveryOrder> {
+    let order: RecoveryOrder =
+        serde_json::from_slice(&capped::read(place(config, "order.json"), capped::LONG).ok()?).ok()?;
     (order.version == ORDER_VERSION).then_some(order)
 }
 
 /// Writes as the owner of `state_dir`: the supervisor must be able to remove it all, and root must not write where the
 /// service's user can plant a link. Blocks.
-pub(crate) fn give(config: &Config, order: &Order, content: &Files, expected: &[Expected]) -> Result<(), String> {
+pub(crate) fn give(
+    config: &Config,
+    order: &RecoveryOrder,
+    content: &Files,
+    expected: &[Expected],
+) -> Result<(), String> {
     let write = || {
         remove(config)?;
         remove_whole(&place(config, "dropped"))?;

@@ -25,7 +25,7 @@ use crate::start_guard::tails::Tail;
 
 use super::draft::{self, Draft};
 use super::election::{Case, Fork};
-use super::installation::{ORDER_VERSION, Order};
+use super::installation::{ORDER_VERSION, RecoveryOrder};
 use super::leaders::Cluster;
 use super::offsets::Expected;
 use super::quorum::{Beginning, Lack, NodeFacts, Refusal, extent};
@@ -173,7 +173,7 @@ impl Site for RealSite<'_> {
     fn give_order(&mut self, look: &Situation, seed: Seed, lost: &[NodeName]) -> Result<(), String> {
         let config = self.config;
         let own = look.nodes.iter().find(|node| node.name == config.this_node().name);
-        let order = Order {
+        let order = RecoveryOrder {
             version: ORDER_VERSION,
             made_at: unix_seconds(),
             member: config.quorum(),

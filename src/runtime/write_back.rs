@@ -16,7 +16,7 @@ use crate::machine::background::{Pending, spawn};
 use crate::machine::deadline::Deadline;
 use crate::machine::disk_child::{self, Polled, send};
 use crate::write_back::risk::Progress;
-use crate::write_back::writer::Order;
+use crate::write_back::writer::WriteBackOrder;
 
 use super::jobs::Jobs;
 
@@ -36,7 +36,7 @@ impl WriterChild {
         let WriterOrder { number: writer, period, log_dirs } = order;
         let mut results = jobs.results_until(Reading::WriterExited { writer }.into());
         let (mut connection, theirs) = UnixStream::pair()?;
-        send(&mut connection, &Order { period, log_dirs, state_dir: state_dir.to_owned() })?;
+        send(&mut connection, &WriteBackOrder { period, log_dirs, state_dir: state_dir.to_owned() })?;
         let replies = BufReader::new(Polled(connection.try_clone()?));
         let end = spawn(move || {
             let Ok(mut child) = disk_child::start("kafka-node-sync", "write-back", theirs) else { return };

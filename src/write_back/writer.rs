@@ -1,5 +1,6 @@
-//! The child process that writes the records back. It reads one [`Order`] from stdin, prints the [`Progress`] of each log
-//! directory, and exits after the next line or the end of stdin. It never abandons a sync, whose error would be lost.
+//! The child process that writes the records back. It reads one [`WriteBackOrder`] from stdin, prints the [`Progress`]
+//! of each log directory, and exits after the next line or the end of stdin. It never abandons a sync, whose error
+//! would be lost.
 //!
 //! Effects: threads, the clock, stdin and stdout; through `backlog` and `mark`, the log directories; through
 //! `write_errors` and `last_run`, files in `state_dir`.
@@ -43,7 +44,7 @@ const BROKER_EXITS_WITHIN: Duration = Duration::from_secs(2);
 const POLL_FOR_EXIT: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct WriteBackOrder {
     pub period: Duration,
     pub log_dirs: Vec<String>,
     pub state_dir: PathBuf,
@@ -58,7 +59,7 @@ struct End {
 
 /// The writer of one log directory.
 struct Writer<'a> {
-    order: &'a Order,
+    order: &'a WriteBackOrder,
     log_dir: &'a str,
     end: &'a End,
     clock: Clock,
@@ -82,7 +83,7 @@ pub(crate) fn serve() {
     // The broker has the same hard limit, and opens more files for each partition.
     let _ = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
     let mut lines = BufReader::new(Polled(io::stdin())).lines().map_while(Result::ok);
-    let Some(order) = lines.next().and_then(|line| serde_json::from_str::<Order>(&line).ok()) else { return };
+    let Some(order) = lines.next().and_then(|line| serde_json::from_str::<WriteBackOrder>(&line).ok()) else { return };
     let Ok((running, signal)) = UnixStream::pair() else { return };
     let end = End { signal, has_lost_supervisor: AtomicBool::new(false) };
     thread::scope(|scope| {
@@ -99,7 +100,7 @@ pub(crate) fn serve() {
 }
 
 impl<'a> Writer<'a> {
-    fn new(order: &'a Order, log_dir: &'a str, end: &'a End) -> Writer<'a> {
+    fn new(order: &'a WriteBackOrder, log_dir: &'a str, end: &'a End) -> Writer<'a> {
         let clock = Clock::start();
         let mark_due = clock.now() + IDLE_MARK_EVERY;
         Writer { order, log_dir, end, clock, pace: Pace::default(), is_complete: false, mark_due }
@@ -291,7 +292,7 @@ mod tests {
     #[test]
     fn another_failure_in_its_batch_hides_no_write_error() {
         let dir = tempfile::tempdir().unwrap();
-        let order = Order { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
+        let order = WriteBackOrder { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
         let end = End { signal: UnixStream::pair().unwrap().0, has_lost_supervisor: AtomicBool::new(false) };
         let results = [("a-0", Errno::EAGAIN), ("a-1", Errno::EIO), ("a-2", Errno::EAGAIN)];
         let outcome = Writer::new(&order, "/a", &end).judge(results.into_iter().map(|it| (it.0, Err(it.1.into()))));
@@ -303,7 +304,7 @@ mod tests {
     fn the_mark_of_an_idle_directory_moves_when_it_is_due() {
         let dir = tempfile::tempdir().unwrap();
         let log_dir = dir.path().to_str().unwrap();
-        let order = Order { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
+        let order = WriteBackOrder { period: Duration::ZERO, log_dirs: Vec::new(), state_dir: dir.path().to_owned() };
         // The order has ended, so no round waits.
         let end = End { signal: UnixStream::pair().unwrap().0, has_lost_supervisor: AtomicBool::new(false) };
         let mut writer = Writer::new(&order, log_dir, &end);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::cluster::documents::workflow::{OperatorOrder, Workflow};
 use crate::config::{Config, Node};
 use crate::membership::placement::Job;
 use crate::model::ObjectionCode::{
@@ -244,7 +244,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
                     last.fingerprint.clear();
                 }
                 if !last.flow.is_over(None) {
-                    last.flow.state = Order::Abort.state(&self.by);
+                    last.flow.state = OperatorOrder::Abort.state(&self.by);
                 }
             }
             stored.has_same_change(before).then_some(doc)
@@ -261,7 +261,7 @@ impl<D: Documents, P: Planner> Command<'_, D, P> {
     }
 
     /// Changes the state of the change, and that of its rolling restart if there is one.
-    pub async fn order(&self, order: Order, throttle: Option<u64>) -> Result<(), CommandError> {
+    pub async fn order(&self, order: OperatorOrder, throttle: Option<u64>) -> Result<(), CommandError> {
         let (_, roll) = self.documents.read_with_roll::<ApplyDoc>().await.map_err(CommandError::unavailable)?;
         let ordered =
             |doc: &ApplyDoc| doc.ordered(order, throttle, roll.as_ref(), &self.by, &self.documents.wall_clock());

@@ -15,7 +15,7 @@ use crate::cluster::documents::json::{self, ParseError, check_name};
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::cluster::documents::workflow::{OperatorOrder, Workflow};
 use crate::membership::moves::{DEFAULT_THROTTLE, Memory, Mode, Moving};
 use crate::membership::placement::Job;
 use crate::model::documents::APPLY;
@@ -301,7 +301,7 @@ impl ApplyDoc {
     /// has begun to secure the cluster by its way back.
     pub fn ordered(
         &self,
-        order: Order,
+        order: OperatorOrder,
         throttle: Option<u64>,
         roll: Option<&RollDoc>,
         by: &str,
@@ -316,17 +316,20 @@ impl ApplyDoc {
                 .check_roll(&change.flow, roll, by)
                 .map_err(|reason| ObjectionCode::OrderImpossible.because(reason))?;
         }
-        if order == (Order::Resume { agrees: false }) && change.awaits_clients() {
+        if order == (OperatorOrder::Resume { agrees: false }) && change.awaits_clients() {
             return Err(ObjectionCode::AgreementMissing.because(
                 "the next steps close the old ports: see kafka-node apply status, and resume without --throttle",
             ));
         }
         // A tool may give the order on every node.
-        if order == Order::Abort && change.is_way_back() && *change.flow.current_state(roll) == RollState::Running {
+        if order == OperatorOrder::Abort
+            && change.is_way_back()
+            && *change.flow.current_state(roll) == RollState::Running
+        {
             return Ok(doc);
         }
         let back = way_back(&change.flow);
-        if order == Order::Abort && !back.is_empty() {
+        if order == OperatorOrder::Abort && !back.is_empty() {
             let aborted = std::mem::replace(&mut change.flow, Workflow::new(back));
             change.flow.start(&(aborted.id + BACK), by, now);
             (change.parts, change.beat) = (Parts::default(), change.beat + 1);
@@ -442,9 +445,9 @@ impl Change {
         let aborted = Some(self.flow.state.clone()).filter(|state| matches!(state, RollState::Aborted { .. }));
         self.flow.advance(at);
         self.flow.state = aborted.unwrap_or(match (&self.flow.state, self.flow.stage()) {
-            (RollState::Running, Some(Stage::AwaitClients { .. })) => Order::Pause.state("kafka-node"),
+            (RollState::Running, Some(Stage::AwaitClients { .. })) => OperatorOrder::Pause.state("kafka-node"),
             // Automation must not secure the cluster again.
-            (RollState::Done, _) if self.is_way_back() => Order::Abort.state(&self.flow.by),
+            (RollState::Done, _) if self.is_way_back() => OperatorOrder::Abort.state(&self.flow.by),
             (state, _) => state.clone(),
         });
         (self.parts, self.moving.progress) = (Parts::default(), None);

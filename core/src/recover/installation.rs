@@ -15,7 +15,7 @@ pub const ORDER_VERSION: u32 = 1;
 pub const VALIDITY: u64 = 3600;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct RecoveryOrder {
     pub version: u32,
     /// Seconds since 1970.
     pub made_at: u64,
@@ -74,7 +74,7 @@ pub enum Void {
 }
 
 /// What is left to do.
-pub fn effects(order: &Order, found: &Found) -> Result<&'static [Effect], Void> {
+pub fn effects(order: &RecoveryOrder, found: &Found) -> Result<&'static [Effect], Void> {
     use Effect::{AddLog, ChooseAlone, Draft, Finish, Format, Install, Keep, MoveAside, StoreEpoch};
     let is_zookeeper = order.member == Role::ZooKeeper;
     if found.end == Some(order.after) {

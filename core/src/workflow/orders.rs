@@ -3,7 +3,7 @@
 //! Effects: through `Documents`.
 
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::cluster::documents::workflow::{OperatorOrder, Workflow};
 use crate::model::Objection;
 
 use super::error::edit_unless_objected;
@@ -15,7 +15,7 @@ type ChangeRoll<'a, S> = dyn Fn(&Workflow<S>, &RollDoc) -> RollDoc + Sync + 'a;
 /// reads the document, so one of them sees what the other has written.
 pub async fn give<W: LongWork>(
     documents: &impl Documents,
-    order: Order,
+    order: OperatorOrder,
     by: &str,
     change: impl Fn(&W) -> Result<W, Objection>,
 ) -> Result<(), CommandError> {
@@ -29,7 +29,7 @@ pub async fn withdraw_pause<W: LongWork>(
     by: &str,
     change: impl Fn(&W) -> Result<W, Objection>,
 ) -> Result<(), CommandError> {
-    let order = Order::Resume { agrees: false };
+    let order = OperatorOrder::Resume { agrees: false };
     let change_roll = |flow: &Workflow<W::Stage>, roll: &RollDoc| match roll.awaited() {
         Some(_) => roll.clone(),
         None => order.change_roll(flow, roll, by),
@@ -39,7 +39,7 @@ pub async fn withdraw_pause<W: LongWork>(
 
 async fn pass_on<W: LongWork>(
     documents: &impl Documents,
-    order: Order,
+    order: OperatorOrder,
     change: &dyn Fn(&W) -> Result<W, Objection>,
     change_roll: &ChangeRoll<'_, W::Stage>,
 ) -> Result<(), CommandError> {
@@ -49,7 +49,7 @@ async fn pass_on<W: LongWork>(
     let (_, roll) = documents.read_with_roll::<W>().await.map_err(unknown)?;
     let Some(flow) = doc.flow().filter(|flow| flow.roll_in_progress(roll.as_ref()).is_some()) else { return Ok(()) };
     // The document has not taken the order, so its rolling restart must not either.
-    if order == Order::Abort && flow.state == RollState::Running {
+    if order == OperatorOrder::Abort && flow.state == RollState::Running {
         return Ok(());
     }
     let follow = |roll: Option<&RollDoc>| Ok(change_roll(flow, roll.ok_or("there is no rolling restart")?));

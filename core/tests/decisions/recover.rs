@@ -2,7 +2,7 @@
 
 use kafka_node_core::model::{NodeName, Role, Voter};
 use kafka_node_core::recover::freshness::Freshness;
-use kafka_node_core::recover::installation::{Effect, Found, ORDER_VERSION, Order, VALIDITY, Void, effects};
+use kafka_node_core::recover::installation::{Effect, Found, ORDER_VERSION, RecoveryOrder, VALIDITY, Void, effects};
 use kafka_node_core::recover::new_epoch;
 use kafka_node_core::recover::quorum::{Beginning, Metadata, NodeFacts, Refusal, Request, Verdict, decide, returned};
 use kafka_node_core::start_guard::copies::LogEnd;
@@ -191,8 +191,8 @@ fn metadata_is_rebuilt_only_if_no_node_has_any_and_all_disks_are_read_and_still(
 const OLD: LogEnd = LogEnd { epoch: 3, offset: 40 };
 const NEW: LogEnd = LogEnd { epoch: 1_000_003, offset: 42 };
 
-fn order(member: Role, before: Option<LogEnd>) -> Order {
-    Order { version: ORDER_VERSION, made_at: 0, member, lost: Vec::new(), before, after: NEW, directory: None }
+fn order(member: Role, before: Option<LogEnd>) -> RecoveryOrder {
+    RecoveryOrder { version: ORDER_VERSION, made_at: 0, member, lost: Vec::new(), before, after: NEW, directory: None }
 }
 
 /// The files of a node, as far as the effects touch them.
@@ -210,7 +210,7 @@ struct Disk {
 
 impl Disk {
     /// Runs a supervisor's start, which crashes after so many effects. Returns whether the member may start.
-    fn start(&mut self, order: &Order, steps: usize, is_late: bool) -> bool {
+    fn start(&mut self, order: &RecoveryOrder, steps: usize, is_late: bool) -> bool {
         let now = if is_late { VALIDITY + 1 } else { 0 };
         let found = Found { now, end: self.log, is_kept: self.kept.is_some(), has_rival: is_late };
         let Ok(all) = effects(order, &found) else {

@@ -8,7 +8,7 @@ mod setup;
 
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::model::{Awaited, MigrationPhase, NodeName, Release, Role, RollVerb, StepResult, WorkKind};
 use kafka_node_core::plan::inter_broker::{BrokerProtocol, InterBroker};
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -261,7 +261,7 @@ fn a_pause_just_before_the_first_controller_stops_does_not_leave_the_cluster_wit
     let doc = UpgradeDoc { check: None, upgrade: Some(upgrade.pause("root").enter(&NodeName::new("n1"))) };
     let task = doc.seen_by(&NodeName::new("n2"), None).and_then(|seen| seen.task);
     assert_eq!(task.map(|task| task.work), Some(WorkKind::Withdraw));
-    assert!(Order::Resume { agrees: false }.check(&doc, None, "root").is_ok());
+    assert!(OperatorOrder::Resume { agrees: false }.check(&doc, None, "root").is_ok());
 }
 
 #[test]

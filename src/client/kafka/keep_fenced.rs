@@ -29,14 +29,14 @@ const CONNECTIONS: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct FenceKeeper {
-    order: Mutex<Option<Order>>,
+    order: Mutex<Option<FenceOrder>>,
     /// Locked by the call that sends the requests.
     sender: tokio::sync::Mutex<()>,
 }
 
 /// The broker epoch to keep fenced, and until when.
 #[derive(Debug)]
-struct Order {
+struct FenceOrder {
     epoch: i64,
     until: Deadline,
 }
@@ -44,7 +44,7 @@ struct Order {
 impl FenceKeeper {
     /// Keeps `broker` fenced for this `time`. A call during that time only prolongs it, so the connections stay open.
     pub async fn keep(&self, controllers: &[Controller], broker: BrokerId, epoch: i64, time: Duration) {
-        *self.order() = Some(Order { epoch, until: Deadline::after(time) });
+        *self.order() = Some(FenceOrder { epoch, until: Deadline::after(time) });
         let Ok(_sender) = self.sender.try_lock() else { return };
         while self.ordered_epoch().is_some() {
             if let Ok(leader) = leading(controllers, EXCHANGE_LIMIT).await {
@@ -85,7 +85,7 @@ impl FenceKeeper {
         }
     }
 
-    fn order(&self) -> MutexGuard<'_, Option<Order>> {
+    fn order(&self) -> MutexGuard<'_, Option<FenceOrder>> {
         self.order.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -19,7 +19,7 @@ const BY_NODE: &str = "kafka-node of ";
 impl Store {
     /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.
     pub async fn order_cluster_stop(&self, by: &str, because: &str, limit: Duration) -> Result<String, StoreError> {
-        let order = Order { by: by.to_owned(), because: because.to_owned(), since: wall_clock() };
+        let order = SignedCommand { by: by.to_owned(), because: because.to_owned(), since: wall_clock() };
         let line = json::render(&order);
         let text = parse(line.as_bytes()).map_err(|why| StoreError::Invalid(CLUSTER_STOP, why))?.text();
         // What a node has only concluded must not replace what a person has ordered.
@@ -52,13 +52,13 @@ impl Store {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Order {
+struct SignedCommand {
     by: String,
     because: String,
     since: String,
 }
 
-impl Order {
+impl SignedCommand {
     fn is_of_power_off(&self) -> bool {
         self.by.starts_with(BY_NODE) && self.because == ALL_POWER_OFF
     }
@@ -89,6 +89,6 @@ pub(crate) fn cluster_stop(document: &Document) -> Result<Option<ClusterStop>, P
     Ok(Some(ClusterStop { number, text: order.text(), binds }))
 }
 
-fn parse(data: &[u8]) -> Result<Order, ParseError> {
+fn parse(data: &[u8]) -> Result<SignedCommand, ParseError> {
     json::parse(data, "the request to stop all nodes")
 }

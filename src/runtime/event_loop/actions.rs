@@ -7,7 +7,7 @@ use std::path::Path;
 use kafka_node_core::node::{Input, Reading, Storage};
 
 use crate::config::Gate;
-use crate::jvm::Order;
+use crate::jvm::RunOrder;
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::background::spawn_blocking;
 use crate::machine::node_lock::mark_stop;
@@ -45,7 +45,7 @@ impl EventLoop {
             Action::UseSettings { role, failure } => self.settings.choose(role, failure, &self.children),
             Action::Terminate { role, run } => {
                 let epoch = self.children.session(run).filter(|_| role == Role::Kafka);
-                let stop = self.children.deferred_order(role, run, Order::Terminate);
+                let stop = self.children.deferred_order(role, run, RunOrder::Terminate);
                 match (self.probes.controllers(), epoch) {
                     (Some(controllers), Some(epoch)) => {
                         let (recorded, journal) = (self.children.recorded(), self.reporter.journal.clone());
@@ -54,9 +54,9 @@ impl EventLoop {
                     _ => stop(),
                 }
             }
-            Action::TerminateAgain { role, run } => self.children.order(role, run, Order::TerminateAgain),
-            Action::Kill { role, run } => self.children.order(role, run, Order::Kill),
-            Action::Dump { role, run } => self.children.order(role, run, Order::Dump),
+            Action::TerminateAgain { role, run } => self.children.order(role, run, RunOrder::TerminateAgain),
+            Action::Kill { role, run } => self.children.order(role, run, RunOrder::Kill),
+            Action::Dump { role, run } => self.children.order(role, run, RunOrder::Dump),
             Action::RecordIntervention(action) => self.watchdog.record(action),
             Action::KeepFenced { session } => {
                 drop(self.probes.controllers().map(|it| tokio::spawn(it.keep_fenced(session))))

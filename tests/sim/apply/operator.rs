@@ -13,7 +13,7 @@ use kafka_node_core::apply::document::{ApplyDoc, Change};
 use kafka_node_core::apply::planning::Request;
 use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::membership::placement::Job;
 use kafka_node_core::model::{Release, Rng};
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -94,10 +94,10 @@ impl Operator {
         let aborts = if world.is_moving_for_job() { 120 } else { 8 };
         let order = match standing {
             None | Some((RollState::Stopped { .. }, _)) => None,
-            Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(aborts) => Some(Order::Abort),
-            Some((RollState::Paused { .. }, _)) => Some(Order::Resume { agrees: false }),
+            Some((_, is_stuck)) if died.is_some() || is_stuck || world.fault(aborts) => Some(OperatorOrder::Abort),
+            Some((RollState::Paused { .. }, _)) => Some(OperatorOrder::Resume { agrees: false }),
             Some(_) if is_outdated => None,
-            Some(_) if world.fault(12) => Some(Order::Pause),
+            Some(_) if world.fault(12) => Some(OperatorOrder::Pause),
             Some(_) => return Ok(()),
         };
         if let (None, Some(node)) = (order, died) {
@@ -167,16 +167,16 @@ pub fn apply(world: &Rc<RefCell<World>>, node: usize, kind: Kind, request: &Requ
     Process::new(world, node, kind, async move |link| main(link).await.map_err(|error| error.to_string()))
 }
 
-async fn give(link: Link, order: Order) -> Result<bool, String> {
+async fn give(link: Link, order: OperatorOrder) -> Result<bool, String> {
     let (config, throttle) = {
         let mut world = link.world.borrow_mut();
         let (event, throttle) = match order {
-            Order::Pause => ("pause", None),
-            Order::Resume { .. } => ("resume", world.rng.chance(30).then_some(THROTTLES[1])),
-            Order::Abort => ("abort", None),
+            OperatorOrder::Pause => ("pause", None),
+            OperatorOrder::Resume { .. } => ("resume", world.rng.chance(30).then_some(THROTTLES[1])),
+            OperatorOrder::Abort => ("abort", None),
         };
         world.note(event, |_| String::new());
-        if order == Order::Abort && world.is_moving_for_job() {
+        if order == OperatorOrder::Abort && world.is_moving_for_job() {
             world.note("abort in a job", |_| String::new());
         }
         (world.config.clone(), throttle)

@@ -8,7 +8,7 @@ use kafka_node_core::apply::planning::Request;
 use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::worker::ApplyWorker;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::membership::placement::{Goal, Job};
 use kafka_node_core::model::WorkTask;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
@@ -77,7 +77,7 @@ impl Schedule {
         let mut world = self.world.borrow_mut();
         let flow = world.doc.flow_mut().expect("a change");
         flow.stages = vec![Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }];
-        (flow.done, flow.state) = (0, Order::Pause.state("root"));
+        (flow.done, flow.state) = (0, OperatorOrder::Pause.state("root"));
         world.roll = None;
         drop(world);
         let same = self.finish(Kind::Automation, None)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::model::{ObjectionCode, Rng};
 use kafka_node_core::upgrade::work::command::{Begun, Command, Options};
 use kafka_node_core::workflow::CommandError;
@@ -96,9 +96,9 @@ impl Typed {
             let run = async {
                 match &self.verb {
                     Verb::Begin(options) => command.begin::<ApplyDoc>(options).await.map(Some),
-                    Verb::Pause => command.order(Order::Pause).await.map(|()| None),
+                    Verb::Pause => command.order(OperatorOrder::Pause).await.map(|()| None),
                     Verb::Resume => command.resume::<ApplyDoc>().await.map(|()| None),
-                    Verb::Abort => command.order(Order::Abort).await.map(|()| None),
+                    Verb::Abort => command.order(OperatorOrder::Abort).await.map(|()| None),
                 }
             };
             let ended = session.unless_dead(run).await.ok_or("it died")?;

@@ -229,7 +229,7 @@ impl<S: Display> Workflow<S> {
 
 /// What an operator can order. The work is changed first, and then its rolling restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum OperatorOrder {
     Pause,
     /// `agrees`: the operator agrees to the step without a way back, if the work waits for that.
     Resume {
@@ -238,27 +238,27 @@ pub enum Order {
     Abort,
 }
 
-impl Order {
+impl OperatorOrder {
     /// The subcommand that gives it.
     pub fn verb(self) -> &'static str {
         match self {
-            Order::Pause => "pause",
-            Order::Resume { .. } => "resume",
-            Order::Abort => "abort",
+            OperatorOrder::Pause => "pause",
+            OperatorOrder::Resume { .. } => "resume",
+            OperatorOrder::Abort => "abort",
         }
     }
 
     /// Work can be paused and ended without the key, and whoever has written it.
     pub fn needs_proof(self) -> bool {
-        matches!(self, Order::Resume { .. })
+        matches!(self, OperatorOrder::Resume { .. })
     }
 
     /// The state of the work after the order.
     pub fn state(self, by: &str) -> RollState {
         match self {
-            Order::Pause => RollState::Paused { by: by.to_owned() },
-            Order::Resume { .. } => RollState::Running,
-            Order::Abort => RollState::Aborted { by: by.to_owned() },
+            OperatorOrder::Pause => RollState::Paused { by: by.to_owned() },
+            OperatorOrder::Resume { .. } => RollState::Running,
+            OperatorOrder::Abort => RollState::Aborted { by: by.to_owned() },
         }
     }
 
@@ -274,9 +274,9 @@ impl Order {
 
     fn on_roll(self, roll: &RollDoc, by: &str) -> Result<RollDoc, String> {
         match self {
-            Order::Pause => roll.pause(by),
-            Order::Resume { .. } => roll.resume(),
-            Order::Abort => roll.abort(by),
+            OperatorOrder::Pause => roll.pause(by),
+            OperatorOrder::Resume { .. } => roll.resume(),
+            OperatorOrder::Abort => roll.abort(by),
         }
     }
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::documents::json::{self, ParseError, check_length, check_name};
 use crate::cluster::documents::procedure::Procedure;
 use crate::cluster::documents::roll::{RollDoc, RollState, StepState, with_age};
-use crate::cluster::documents::workflow::{Order, Workflow};
+use crate::cluster::documents::workflow::{OperatorOrder, Workflow};
 use crate::model::ObjectionCode;
 use crate::model::documents::UPGRADE;
 use crate::model::{
@@ -673,7 +673,7 @@ impl Upgrade {
 
     /// The next stage does not begin until the upgrade is resumed.
     pub fn pause(&self, by: &str) -> Upgrade {
-        self.in_state(Order::Pause.state(by))
+        self.in_state(OperatorOrder::Pause.state(by))
     }
 
     /// Continues after a pause. `agrees` means that an operator agrees to the step without a way back, if the upgrade
@@ -689,7 +689,7 @@ impl Upgrade {
 
     /// Ends the upgrade. All nodes keep what they run.
     pub fn abort(&self, by: &str) -> Upgrade {
-        self.in_state(Order::Abort.state(by))
+        self.in_state(OperatorOrder::Abort.state(by))
     }
 
     pub fn in_state(&self, state: RollState) -> Upgrade {

@@ -2,17 +2,17 @@
 
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::documents::roll::{RollDoc, RollState, Step, StepState};
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::OperatorOrder;
 
 use super::document::{Upgrade, UpgradeDoc};
 use super::refusal::Refusal;
 
-impl Order {
+impl OperatorOrder {
     /// The upgrade that the order applies to. Afterwards the caller changes the upgrade first, and then its rolling
     /// restart.
     pub fn check<'a>(self, doc: &'a UpgradeDoc, roll: Option<&RollDoc>, by: &str) -> Result<&'a Upgrade, Refusal> {
         let current = doc.upgrade.as_ref().filter(|upgrade| !upgrade.is_over(roll)).ok_or(Refusal::NotInProgress)?;
-        if current.is_stopping_controllers() && !matches!(self, Order::Resume { .. }) {
+        if current.is_stopping_controllers() && !matches!(self, OperatorOrder::Resume { .. }) {
             return Err(Refusal::StoppingControllers);
         }
         self.check_roll(current, roll, by).map_err(Refusal::Roll)?;
@@ -23,14 +23,14 @@ impl Order {
     pub fn change_upgrade(self, current: &Upgrade, doc: &UpgradeDoc, by: &str) -> Result<UpgradeDoc, Refusal> {
         let stored = doc.upgrade.as_ref().filter(|stored| stored.id == current.id).ok_or(Refusal::Replaced)?;
         // An abort finds its own result if the reply to an earlier try was lost.
-        let is_repeated = self == Order::Abort && matches!(stored.state, RollState::Aborted { .. });
+        let is_repeated = self == OperatorOrder::Abort && matches!(stored.state, RollState::Aborted { .. });
         if stored.is_over(None) && !is_repeated {
             return Err(Refusal::NotInProgress);
         }
         let upgrade = match self {
-            Order::Pause => stored.pause(by),
-            Order::Resume { agrees } => stored.resume(agrees),
-            Order::Abort => stored.abort(by),
+            OperatorOrder::Pause => stored.pause(by),
+            OperatorOrder::Resume { agrees } => stored.resume(agrees),
+            OperatorOrder::Abort => stored.abort(by),
         };
         Ok(UpgradeDoc { upgrade: Some(upgrade), ..doc.clone() })
     }

@@ -9,7 +9,7 @@ use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::unchecked;
 use kafka_node_core::apply::watch::Ending;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::membership::placement::{Goal, Job};
 use kafka_node_core::model::settings::Resource;
 use kafka_node_core::model::{BrokerId, Objection, Role};
@@ -269,14 +269,14 @@ fn a_script_joins_a_change_until_its_pause_also_with_detach() {
     let with_pause = Options { pause_after_first: true, ..detach.clone() };
     expect(&running, &with_pause, &[COMPARES, &[IN_PROGRESS, note, DETACHED, "[Succeeded]"]]);
 
-    let mut paused = after(edited(), restart(), Order::Pause.state("root"));
+    let mut paused = after(edited(), restart(), OperatorOrder::Pause.state("root"));
     paused.ending = Ending::TryLater;
     expect(&paused, &detach, &[COMPARES, &[IN_PROGRESS, "[watches c1 until a pause]", "[TryLater]"]]);
 }
 
 #[test]
 fn only_a_person_or_retry_repeats_an_aborted_change() {
-    let aborted = || after(edited(), restart(), Order::Abort.state("root"));
+    let aborted = || after(edited(), restart(), OperatorOrder::Abort.state("root"));
     let refusal = [
         "[error] cannot apply the configuration; nothing was changed:",
         "  change-aborted: root has aborted the change to this configuration: undo the edit, or run kafka-node apply \
@@ -296,7 +296,7 @@ fn a_job_that_does_not_run_is_no_success_for_a_script() {
     };
     let nothing = "nothing to do: all nodes run as the configuration says";
     expect(&behind(RollState::Running), &script("yes"), &[COMPARES, &[&note("running"), nothing, "[Succeeded]"]]);
-    let paused = behind(Order::Pause.state("root"));
+    let paused = behind(OperatorOrder::Pause.state("root"));
     expect(&paused, &script("yes"), &[COMPARES, &[&note("paused by root"), nothing, "[TryLater job-unfinished]"]]);
     expect(&paused, &script("dry-run"), &[COMPARES, &[&note("paused by root"), nothing, "[Succeeded]"]]);
 }

@@ -8,14 +8,14 @@ use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::cluster::documents::presence;
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::{Order, Workflow};
+use kafka_node_core::cluster::documents::workflow::{OperatorOrder, Workflow};
 use kafka_node_core::membership::moves::{Mode, Moving, Transfer};
 use kafka_node_core::membership::placement::Goal;
 use kafka_node_core::model::ObjectionCode;
 use kafka_node_core::model::{BrokerId, NodeName, Role, RollVerb, WorkKind};
 use kafka_node_core::workflow::LongWork;
 
-const RESUME: Order = Order::Resume { agrees: false };
+const RESUME: OperatorOrder = OperatorOrder::Resume { agrees: false };
 
 /// A change that n1, n2 and n3 carry out.
 pub fn change(stages: &[Stage]) -> Change {
@@ -60,7 +60,7 @@ fn roll(state: RollState) -> RollDoc {
     RollDoc { state, ..RollDoc::plan("c1.1", RollVerb::Restart, "root", "", "", vec![node("n1")]) }
 }
 
-fn ordered(change: Change, order: Order) -> Change {
+fn ordered(change: Change, order: OperatorOrder) -> Change {
     doc(change).ordered(order, None, None, "root", "").unwrap().change.unwrap()
 }
 
@@ -132,18 +132,18 @@ fn a_node_that_leaves_stops_itself_and_is_recorded_once() {
 
 #[test]
 fn a_pause_lets_the_batch_end_and_a_resume_can_change_the_throttle() {
-    let mut paused = ordered(change(&[drain()]), Order::Pause);
+    let mut paused = ordered(change(&[drain()]), OperatorOrder::Pause);
     assert_eq!(duty(&paused, None), Some(Duty::Halt(Mode::Pause)));
     paused.rests = true;
     assert_eq!(waits(&paused), [None; 4]);
     let resumed = doc(paused).ordered(RESUME, Some(5000), None, "root", "").unwrap().change.unwrap();
     assert_eq!((duty(&resumed, None), resumed.throttle), (Some(Duty::Work(&drain())), 5000));
-    assert_eq!(duty(&ordered(resumed, Order::Pause), None), Some(Duty::Halt(Mode::Pause)));
+    assert_eq!(duty(&ordered(resumed, OperatorOrder::Pause), None), Some(Duty::Halt(Mode::Pause)));
 }
 
 #[test]
 fn an_aborted_change_has_work_until_nothing_of_its_moves_is_left() {
-    let mut aborted = ordered(Change { moving: with_batch(), ..change(&[drain()]) }, Order::Abort);
+    let mut aborted = ordered(Change { moving: with_batch(), ..change(&[drain()]) }, OperatorOrder::Abort);
     assert_eq!(duty(&aborted, None), Some(Duty::Halt(Mode::Abort)));
     aborted.moving = Moving::default();
     assert_eq!(doc(aborted.clone()).seen_by(&node("n1"), None), None);
@@ -152,7 +152,7 @@ fn an_aborted_change_has_work_until_nothing_of_its_moves_is_left() {
         Err(ObjectionCode::NothingInProgress.because("no change is in progress"))
     );
     aborted.complete("");
-    assert_eq!(aborted.flow.state, Order::Abort.state("root"), "a late worker does not make it done");
+    assert_eq!(aborted.flow.state, OperatorOrder::Abort.state("root"), "a late worker does not make it done");
 }
 
 #[test]
@@ -160,8 +160,8 @@ fn a_change_and_its_rolling_restart_follow_each_other() {
     let (change, running) = (change(&[restart()]), roll(RollState::Running));
     assert_eq!(duty(&change, Some(&running)), None);
     assert_eq!(duty(&change, Some(&roll(RollState::Done))), Some(Duty::Work(&restart())));
-    assert_eq!(duty(&change, Some(&roll(Order::Abort.state("root")))), Some(Duty::FollowOperator));
-    assert_eq!(duty(&ordered(change.clone(), Order::Pause), Some(&running)), Some(Duty::FollowOperator));
+    assert_eq!(duty(&change, Some(&roll(OperatorOrder::Abort.state("root")))), Some(Duty::FollowOperator));
+    assert_eq!(duty(&ordered(change.clone(), OperatorOrder::Pause), Some(&running)), Some(Duty::FollowOperator));
     let resume = |throttle| doc(change.clone()).ordered(RESUME, throttle, Some(&running), "root", "").map(drop);
     assert_eq!(
         (resume(None), resume(Some(5000))),
@@ -216,7 +216,8 @@ fn the_stored_format_stays() {
 fn an_aborted_move_between_disks_asks_for_a_restart() {
     let disks = Stage::Move { goal: Goal { directories: vec![(BrokerId(1), "/a".to_owned())], ..Goal::default() } };
     let asks = |doc: ApplyDoc| doc.change.expect("a change").lines(None, "").concat().contains("roll restart");
-    let aborted = |stage| doc(change(&[stage])).ordered(Order::Abort, None, None, "root", "").expect("an order");
+    let aborted =
+        |stage| doc(change(&[stage])).ordered(OperatorOrder::Abort, None, None, "root", "").expect("an order");
     assert_eq!([aborted(disks.clone()), aborted(drain()), doc(change(&[disks]))].map(asks), [true, false, false]);
 }
 
@@ -225,7 +226,7 @@ fn only_a_change_that_has_done_all_its_stages_is_complete() {
     let mut last = change(&[restart()]);
     assert!(!ApplyDoc::default().is_complete() && !doc(last.clone()).is_complete());
     let mut aborted = last.clone();
-    aborted.flow.state = Order::Abort.state("root");
+    aborted.flow.state = OperatorOrder::Abort.state("root");
     last.flow.advance("2026-12-01T10:05:00Z");
     assert!(doc(last).is_complete() && !doc(aborted).is_complete());
 }

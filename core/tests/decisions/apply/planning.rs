@@ -4,7 +4,7 @@ use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::apply::planning::{Known, Planned, Request, plan};
 use kafka_node_core::apply::report::{NodeReport, Restart};
 use kafka_node_core::apply::stage::Stage;
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::config::{Config, Node};
 use kafka_node_core::membership::moves::Transfer;
 use kafka_node_core::membership::placement::{Broker, Directory, Layout, Partition, Space};
@@ -236,7 +236,7 @@ fn a_broker_that_already_has_a_replica_is_new_if_a_node_or_an_aborted_change_say
     assert_eq!(case().stages(), NOTHING);
     assert_eq!(case().on("n1", |report| report.new_nodes = vec!["n4".to_owned()]).stages(), ["fill 4"]);
     let mut aborted = change(&[new_broker().planned().stages.remove(0).0]);
-    aborted.flow.state = Order::Abort.state("root");
+    aborted.flow.state = OperatorOrder::Abort.state("root");
     assert_eq!(case().with(|known| known.doc.change = Some(aborted)).stages(), ["fill 4"]);
 }
 
@@ -541,7 +541,7 @@ fn the_entry_of_a_node_that_has_left_does_not_make_a_reload_need_all_brokers() {
 #[test]
 fn no_moves_are_planned_until_those_of_an_aborted_change_are_cancelled() {
     let mut aborted = change(&[]);
-    (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+    (aborted.flow.state, aborted.moving) = (OperatorOrder::Abort.state("root"), with_batch());
     let inherit = |known: &mut Known| known.doc.change = Some(aborted.clone());
     leaving_broker().with(inherit).is_refused("the moves of the aborted change are still being cancelled");
     assert_eq!(three_nodes().edited().with(inherit).stages(), ["reload n1 n2 n3"]);

@@ -6,7 +6,7 @@ use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::succession::{Succession, succession};
 use kafka_node_core::apply::tasks::{Action, Task, kept_directory, of_duty};
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::membership::moves::Mode;
 use kafka_node_core::membership::placement::{Broker, Directory, Goal, Job, Layout};
 use kafka_node_core::model::{BrokerId, NodeName, ObjectionCode, Role, RollVerb, StepResult, WorkCommand};
@@ -48,8 +48,8 @@ fn successions(last: Change, roll: Option<RollDoc>) -> [&'static str; 3] {
 fn automation_repeats_no_failure_and_undoes_no_order() {
     let of_roll = |state| successions(change(&[restart(&[])]), Some(roll(state)));
     assert_eq!(of_roll(stopped("it does not start")), ["if corrected", "plans", "plans"]);
-    assert_eq!(of_roll(Order::Abort.state("root")), ["if empty", "plans", "plans"]);
-    assert_eq!(of_roll(Order::Pause.state("root")), ["joins", "joins", "refused"]);
+    assert_eq!(of_roll(OperatorOrder::Abort.state("root")), ["if empty", "plans", "plans"]);
+    assert_eq!(of_roll(OperatorOrder::Pause.state("root")), ["joins", "joins", "refused"]);
     assert_eq!(of_roll(RollState::Running), ["joins", "joins", "plans"]);
     assert_eq!(successions(change(&[Stage::Move { goal: Goal::default() }]), None), ["joins", "joins", "refused"]);
 }
@@ -140,13 +140,13 @@ fn job(state: RollState) -> Change {
 #[test]
 fn automation_leaves_a_job_alone_and_only_the_same_job_joins_it() {
     assert_eq!(successions(job(RollState::Running), None), ["yields", "yields", "refused"]);
-    assert_eq!(successions(job(Order::Pause.state("root")), None), ["yields", "yields", "refused"]);
+    assert_eq!(successions(job(OperatorOrder::Pause.state("root")), None), ["yields", "yields", "refused"]);
     assert_eq!(successions(job(stopped(EDITED)), None), ["yields", "plans", "plans"]);
-    assert_eq!(successions(job(Order::Abort.state("root")), None), ["plans"; 3]);
+    assert_eq!(successions(job(OperatorOrder::Abort.state("root")), None), ["plans"; 3]);
     let after =
         |last, job| succession(&ApplyDoc { change: Some(last), ..ApplyDoc::default() }, None, "f1", Some(&job), false);
     assert_eq!(after(job(RollState::Running), Job::Balance), Succession::Joins);
-    assert!(matches!(after(job(Order::Abort.state("root")), Job::Balance), Succession::IfEmpty(_)));
+    assert!(matches!(after(job(OperatorOrder::Abort.state("root")), Job::Balance), Succession::IfEmpty(_)));
     assert!(matches!(
         after(job(RollState::Running), Job::Raise { factor: 3, topics: Vec::new() }),
         Succession::Refused(_)
@@ -170,7 +170,7 @@ fn a_pause_is_left_until_an_operator_resumes_or_aborts_it() {
     let pausing = |state| RollDoc { pause_after_first: Some(WorkCommand::Apply), ..roll(state) };
     assert!(flow.has_pause_left(None) && flow.has_pause_left(Some(&pausing(stopped("it does not start")))));
     assert!(!flow.has_pause_left(Some(&roll(RollState::Running))), "resumed");
-    assert!(!flow.has_pause_left(Some(&pausing(Order::Abort.state("root")))));
+    assert!(!flow.has_pause_left(Some(&pausing(OperatorOrder::Abort.state("root")))));
     flow.advance("");
     assert!(!flow.has_pause_left(None));
 }

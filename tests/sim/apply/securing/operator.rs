@@ -8,7 +8,7 @@ use std::rc::Rc;
 use kafka_node_core::apply::begin::{Command, Comparison, Start};
 use kafka_node_core::apply::planning::Request;
 use kafka_node_core::cluster::documents::roll::RollState;
-use kafka_node_core::cluster::documents::workflow::Order;
+use kafka_node_core::cluster::documents::workflow::OperatorOrder;
 use kafka_node_core::config::Config;
 use kafka_node_core::model::Rng;
 use kafka_node_core::workflow::CommandError;
@@ -35,7 +35,7 @@ enum Goal {
 enum Verb {
     /// `apply --retry` of a person, or `apply --yes` of automation.
     Apply,
-    Order(Order),
+    OperatorOrder(OperatorOrder),
 }
 
 pub struct Operator {
@@ -75,13 +75,13 @@ impl Operator {
         }
         let Some(verb) = self.next_command(&mut world) else { return Ok(()) };
         self.is_final = world.is_calm() && world.files.enabled == (self.goal == Goal::Secured);
-        if let Verb::Order(order) = verb {
-            world.is_agreeing = order == Order::Resume { agrees: true };
+        if let Verb::OperatorOrder(order) = verb {
+            world.is_agreeing = order == OperatorOrder::Resume { agrees: true };
             let event = match order {
-                Order::Pause => "pause",
-                Order::Resume { agrees: true } => "agreement",
-                Order::Resume { agrees: false } => "resume",
-                Order::Abort => "abort",
+                OperatorOrder::Pause => "pause",
+                OperatorOrder::Resume { agrees: true } => "agreement",
+                OperatorOrder::Resume { agrees: false } => "resume",
+                OperatorOrder::Abort => "abort",
             };
             world.note(event, |_| String::new());
         }
@@ -103,7 +103,7 @@ impl Operator {
                 Goal::Secured if !world.files.enabled => world.edit("key is set", |files| files.enabled = true),
                 Goal::Abort => {
                     self.goal = Goal::Open;
-                    return Some(Verb::Order(Order::Abort));
+                    return Some(Verb::OperatorOrder(OperatorOrder::Abort));
                 }
                 Goal::Open if world.files.enabled && !(is_way_back && state == Some(RollState::Running)) => {
                     world.edit("key is removed", |files| files.enabled = false);
@@ -120,20 +120,20 @@ impl Operator {
             world.note("user is created", |_| String::new());
         }
 
-        let resume = Verb::Order(Order::Resume { agrees: false });
+        let resume = Verb::OperatorOrder(OperatorOrder::Resume { agrees: false });
         let Some(state) = state else { return Some(Verb::Apply) };
         if world.fault(if state == RollState::Running { 8 } else { 15 }) {
-            return Some(Verb::Order(Order::Abort));
+            return Some(Verb::OperatorOrder(OperatorOrder::Abort));
         }
         match state {
             _ if is_outdated && world.rng.chance(20) => Some(Verb::Apply),
             _ if awaits_clients && world.fault(40) => Some(resume),
             _ if awaits_clients && self.goal == Goal::Secured && world.rng.chance(10) => {
-                Some(Verb::Order(Order::Resume { agrees: true }))
+                Some(Verb::OperatorOrder(OperatorOrder::Resume { agrees: true }))
             }
             RollState::Stopped { .. } => Some(if world.fault(300) { resume } else { Verb::Apply }),
             RollState::Paused { .. } if !awaits_clients && world.rng.chance(20) => Some(resume),
-            RollState::Running if world.fault(8) => Some(Verb::Order(Order::Pause)),
+            RollState::Running if world.fault(8) => Some(Verb::OperatorOrder(OperatorOrder::Pause)),
             RollState::Running | RollState::Paused { .. } | RollState::Aborted { .. } | RollState::Done => None,
         }
     }
@@ -180,7 +180,7 @@ fn command(world: &Rc<RefCell<World>>, node: usize, kind: Kind, verb: Verb) -> P
         let config = Config { this: node, ..files.config().clone() };
         let planner = Planning { link: link.clone(), files };
         let command = Command { config: &config, documents: &link, planner: &planner, by: "root".to_owned() };
-        if let Verb::Order(order) = verb {
+        if let Verb::OperatorOrder(order) = verb {
             return command.order(order, None).await.map(|()| false);
         }
         let request = Request::default();

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::cluster::documents::error::DocumentError;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::OperatorOrder;
 use crate::config::Config;
 use crate::model::Objection;
 use crate::model::ObjectionCode::NodeLeaves;
@@ -166,7 +166,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let to = &current.to.kafka;
         if was_running {
             // The releases of the nodes must not change between their answers and the new plan.
-            self.order_for(Some(current), Order::Pause).await?;
+            self.order_for(Some(current), OperatorOrder::Pause).await?;
             self.operator.tell(&format!("paused the upgrade to Kafka {to}"));
         }
         let begun = match self.await_no_node_stopping().await {
@@ -175,7 +175,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         };
         match begun {
             Ok(Begun::NothingToDo) => {
-                self.order_for(Some(current), Order::Abort).await?;
+                self.order_for(Some(current), OperatorOrder::Abort).await?;
                 self.operator.tell(&format!("aborted the upgrade to Kafka {to}, which had not changed any node"));
             }
             Ok(Begun::NotSetUp) | Err(_) if was_running => self.end_pause(current).await,
@@ -220,7 +220,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
                 return Err(question::outdated::<UpgradeDoc>());
             }
             if stored.roll_in_progress(roll.as_ref()).is_some() {
-                self.order_for(last, Order::Abort).await?;
+                self.order_for(last, OperatorOrder::Abort).await?;
             }
         }
         let start = |doc: &UpgradeDoc| start(doc, last, &upgrade).map(Some).map_err(Objection::from);

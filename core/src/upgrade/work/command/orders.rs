@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::documents::workflow::Order;
+use crate::cluster::documents::workflow::OperatorOrder;
 use crate::model::Objection;
 use crate::model::ObjectionCode::ClusterUnavailable;
 use crate::upgrade::stages::document::{NodeProgress, Upgrade, UpgradeDoc};
@@ -20,12 +20,12 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(60);
 
 impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
     /// Changes the state of the upgrade, and that of its rolling restart if there is one.
-    pub async fn order(&self, order: Order) -> Result<(), CommandError> {
+    pub async fn order(&self, order: OperatorOrder) -> Result<(), CommandError> {
         self.order_for(None, order).await
     }
 
     /// The same, but fails if another upgrade has replaced the one that is `meant`.
-    pub(super) async fn order_for(&self, meant: Option<&Upgrade>, order: Order) -> Result<(), CommandError> {
+    pub(super) async fn order_for(&self, meant: Option<&Upgrade>, order: OperatorOrder) -> Result<(), CommandError> {
         let by = self.by.as_str();
         let (doc, roll) = self.read_for_order().await?;
         let current = order.check(&doc, roll.as_ref(), by)?;
@@ -50,14 +50,14 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         }
         self.end_rest::<Other>().await?;
         let by = self.by.as_str();
-        let order = Order::Resume { agrees: false };
+        let order = OperatorOrder::Resume { agrees: false };
         let (doc, roll) = self.read_for_order().await?;
         let current = order.check(&doc, roll.as_ref(), by)?;
         let agreed_stage = waiting.map(|upgrade| upgrade.roll_id());
         let change = |doc: &UpgradeDoc| {
             // A colleague may have begun that stage while the question was open, so that a later one waits now.
             let agrees = doc.upgrade.as_ref().is_some_and(|stored| Some(stored.roll_id()) == agreed_stage);
-            Ok(Order::Resume { agrees }.change_upgrade(current, doc, by)?)
+            Ok(OperatorOrder::Resume { agrees }.change_upgrade(current, doc, by)?)
         };
         orders::give(self.documents, order, by, change).await
     }
@@ -65,7 +65,7 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
     /// Continues the upgrade that this command has `paused`, and tells the operator the result.
     pub(super) async fn end_pause(&self, paused: &Upgrade) {
         let by = self.by.as_str();
-        let order = Order::Resume { agrees: false };
+        let order = OperatorOrder::Resume { agrees: false };
         let to = &paused.to.kafka;
         let withdraw = async {
             let (doc, roll) = self.read_for_order().await?;
@@ -74,7 +74,8 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
             if stored.own_roll(roll.as_ref()).and_then(RollDoc::awaited).is_some() {
                 return Ok(());
             }
-            // Unlike `Order::check`, this accepts a rolling restart that runs: a node may have begun it just now.
+            // Unlike `OperatorOrder::check`, this accepts a rolling restart that runs: a node may have begun it just
+            // now.
             if stored.is_over(roll.as_ref()) {
                 return Err(Refusal::NotInProgress.into());
             }

@@ -68,7 +68,7 @@ fn the_internal_topics_are_raised_although_the_new_brokers_get_nothing_else() {
 fn the_next_change_raises_the_internal_topics_if_the_last_one_was_aborted_before() {
     let stages = Vec::from_iter(grown(DYNAMIC, &[1], &OF_KAFKA).planned().stages.into_iter().map(|(stage, _)| stage));
     let mut aborted = change(&stages);
-    (aborted.flow.done, aborted.flow.state) = (1, Order::Abort.state("root"));
+    (aborted.flow.done, aborted.flow.state) = (1, OperatorOrder::Abort.state("root"));
     assert_eq!(grown(DYNAMIC, &[1, 2, 3], &OF_KAFKA).with(|known| known.doc.change = Some(aborted)).raised(), OF_KAFKA);
 }
 

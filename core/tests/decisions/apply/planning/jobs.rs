@@ -76,7 +76,7 @@ fn a_job_that_cannot_be_done_is_refused() {
                 .contains("n3: broker-down: its broker does not run")
         );
         let mut aborted = change(&[Stage::DynamicQuorum]);
-        (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+        (aborted.flow.state, aborted.moving) = (OperatorOrder::Abort.state("root"), with_batch());
         three_nodes().with(|known| known.doc.change = Some(aborted)).job(job).is_refused("still being cancelled");
     }
     three_nodes().with(|known| known.running = with_batch().batch).raise(2, &[]).is_refused("being reassigned");
@@ -124,7 +124,7 @@ fn a_balance_shows_its_gain_and_spares_a_broker_that_was_left_empty() {
 #[test]
 fn a_change_without_moves_does_not_wait_for_the_batch_of_a_job() {
     let mut aborted = change(&[Stage::Move { goal: Goal { job: Some(Job::Balance), ..Goal::default() } }]);
-    (aborted.flow.state, aborted.moving) = (Order::Abort.state("root"), with_batch());
+    (aborted.flow.state, aborted.moving) = (OperatorOrder::Abort.state("root"), with_batch());
     let case = || three_nodes().with(|known| known.doc.change = Some(aborted.clone()));
     assert_eq!(case().stages(), NOTHING);
     assert_eq!(case().edited().stages(), ["reload n1 n2 n3"]);

@@ -49,7 +49,7 @@ impl Cluster {
         self
     }
 
-    fn order(mut self, order: Order) -> Cluster {
+    fn order(mut self, order: OperatorOrder) -> Cluster {
         (self.doc, self.next) = (self.doc.ordered(order, None, None, "root", "").expect("an order"), 0);
         self
     }
@@ -58,8 +58,8 @@ impl Cluster {
     fn step(&self) -> Option<Cluster> {
         let mut it = self.clone();
         if it.change().awaits_clients() {
-            assert!(it.doc.ordered(Order::Resume { agrees: false }, None, None, "root", "").is_err());
-            return Some(Cluster { is_agreed: true, ..it.order(Order::Resume { agrees: true }) });
+            assert!(it.doc.ordered(OperatorOrder::Resume { agrees: false }, None, None, "root", "").is_err());
+            return Some(Cluster { is_agreed: true, ..it.order(OperatorOrder::Resume { agrees: true }) });
         }
         let flow = it.change().flow.clone();
         match flow.stage().filter(|_| flow.state == RollState::Running)? {
@@ -95,7 +95,7 @@ impl Cluster {
 fn neighbouring_phases_meet_and_the_key_is_reached_after_any_two_interruptions() {
     let (on, off) = (case(true), case(false));
     let interrupted = |it: Cluster| {
-        let aborted = it.step().map(|_| it.clone().order(Order::Abort));
+        let aborted = it.step().map(|_| it.clone().order(OperatorOrder::Abort));
         [it.clone().apply(&on), it.apply(&off)].into_iter().chain(aborted).flat_map(Cluster::states)
     };
     let states = Vec::from_iter(Cluster::default().apply(&on).states().into_iter().flat_map(interrupted));
@@ -110,7 +110,7 @@ fn neighbouring_phases_meet_and_the_key_is_reached_after_any_two_interruptions()
 #[test]
 fn an_abort_before_the_operator_agrees_goes_back_and_automation_does_not_begin_again() {
     for state in Cluster::default().apply(&case(true)).states().into_iter().take_while(|it| !it.is_agreed) {
-        let end = state.order(Order::Abort).order(Order::Abort).end();
+        let end = state.order(OperatorOrder::Abort).order(OperatorOrder::Abort).end();
         assert_eq!(end.nodes, [[Open; 2]; 2]);
         assert!(matches!(succession(&end.doc, None, "f1", None, false), Succession::IfEmpty(_)), "{end:?}");
     }

@@ -9,20 +9,20 @@ use nix::sys::signal::Signal;
 use super::schedule::Procedure;
 use crate::cluster::bed::{Bed, signal};
 
-pub struct Order {
+pub struct RunningCommand {
     pub words: String,
     child: Child,
     output: PathBuf,
 }
 
-impl Order {
+impl RunningCommand {
     /// `number` differs for each order. The output goes to a file in `directory`.
-    pub fn give(bed: &Bed, n: usize, words: &str, directory: &Path, number: usize) -> Order {
+    pub fn give(bed: &Bed, n: usize, words: &str, directory: &Path, number: usize) -> RunningCommand {
         let output = directory.join(format!("command-{number}.txt"));
         let file = File::create(&output).expect("a file");
         let mut command = bed.command(n);
         command.args(words.split(' ')).stdout(file.try_clone().expect("the file again")).stderr(file);
-        Order { words: words.to_owned(), child: command.spawn().expect("kafka-node"), output }
+        RunningCommand { words: words.to_owned(), child: command.spawn().expect("kafka-node"), output }
     }
 
     pub fn exit(&mut self) -> Option<ExitStatus> {
@@ -36,7 +36,7 @@ impl Order {
     }
 }
 
-impl Drop for Order {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::checker::Evidence;
 use super::clients::Clients;
 use super::machines::Machines;
-use super::operator::{self, Order};
+use super::operator::{self, RunningCommand};
 use super::schedule::{Build, Event, Jvm, NODES, Procedure, Round, Story};
 use super::timeline::{Timeline, now};
 use super::witness::{Witness, footprint, list};
@@ -34,7 +34,7 @@ pub type Stuck = String;
 
 /// The fields are dropped in this order, so the clients end before the nodes.
 pub struct Run {
-    orders: Vec<(usize, Procedure, Option<Order>)>,
+    orders: Vec<(usize, Procedure, Option<RunningCommand>)>,
     pub witness: Witness,
     pub clients: Clients,
     pub machines: Machines,
@@ -281,7 +281,7 @@ impl Run {
             return Err("a healthy node has refused the other release".to_owned());
         }
         for (n, procedure, mut order) in std::mem::take(&mut self.orders) {
-            if order.as_mut().and_then(Order::exit).is_some_and(|exit| exit.success()) {
+            if order.as_mut().and_then(RunningCommand::exit).is_some_and(|exit| exit.success()) {
                 continue;
             }
             let said = order.map(|it| it.last_lines()).unwrap_or_default();
@@ -316,9 +316,9 @@ impl Run {
         Err(format!("{} fails on kafkanode{n}: {}", order.words, order.last_lines()))
     }
 
-    fn give(&mut self, n: usize, words: &str) -> Order {
+    fn give(&mut self, n: usize, words: &str) -> RunningCommand {
         self.commands += 1;
-        Order::give(&self.machines.bed, n, words, &self.directory, self.commands)
+        RunningCommand::give(&self.machines.bed, n, words, &self.directory, self.commands)
     }
 
     fn recover_if_advised(&mut self) {
