@@ -28,8 +28,8 @@ use crate::client::zookeeper::config_znode::{ConfigZnode, decoded};
 use crate::client::zookeeper::znode::{APPLY, LOCK, NODES, ROLL, UPGRADE, WATCHDOG, Znode};
 use crate::cluster::documents::identity::TopicFields;
 use crate::cluster::documents::lock::LockDoc;
-use crate::cluster::documents::proof::{Doubt, Ledger};
 use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::signature::{Doubt, Ledger};
 use crate::cluster::documents::{json, presence};
 use crate::cluster::store::claims::{Claims, path_and_version};
 use crate::cluster::store::notary::{Notary, Warrant, is_signed};
@@ -340,7 +340,7 @@ impl Recording {
             assert_eq!(document.serial.err(), None);
             let mut altered = stored;
             altered.text.insert(1, b' ');
-            assert_eq!(warrant.examine(path, altered).serial, Err(Doubt::WrongProof));
+            assert_eq!(warrant.examine(path, altered).serial, Err(Doubt::WrongSignature));
         }
         document
     }

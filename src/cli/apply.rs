@@ -37,7 +37,7 @@ use crate::workflow::consent::{Consent, Terminal};
 use super::Exit;
 use super::common::{agrees, fail, lacks_terminal, log_change, now, print, terminal, user_and_node, with_store};
 use super::display::progress::{Screen, online};
-use super::key::{also_unproven, require_key};
+use super::key::{also_unsigned, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
@@ -241,7 +241,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
                 Err(error) => return first.failed(&error),
             },
         };
-        let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
+        let command = Command { documents: if order.needs_signature() { store } else { &lenient }, ..command };
         if let Err(error) = command.order(order, throttle).await {
             return first.failed(&error);
         }
@@ -377,7 +377,7 @@ async fn preview(config: &Config, store: &Store) -> Exit {
 
 async fn status(config: &Config, store: &Store, json: bool) -> Exit {
     let read = async |store: &Store| store.read_with_roll::<ApplyDoc>(REQUEST_TIMEOUT).await;
-    let (doc, roll) = match also_unproven(store, read).await {
+    let (doc, roll) = match also_unsigned(store, read).await {
         Ok(read) => read,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the change: {error}")),
     };
@@ -431,7 +431,7 @@ async fn follow(config: &Config, store: &Store, watch: Watch<'_>, mut screen: Sc
         // The change may have replaced the login with which this command has begun.
         if read.is_err()
             && let Some(now) = chosen_logins::changed_since(config)
-            && let Some(former) = with_new_login.replace(Store::of(&now).trusting(Trust::ProvenOrFinished))
+            && let Some(former) = with_new_login.replace(Store::of(&now).trusting(Trust::SignedOrFinished))
         {
             former.close().await;
         }

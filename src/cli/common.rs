@@ -224,7 +224,7 @@ pub(super) fn block_on(work: impl Future<Output = Exit>) -> Exit {
 /// Runs `work` with the store of shared documents. The store connects at the first request and disconnects at the end.
 pub(super) fn with_store(config: &Config, work: impl AsyncFnOnce(&Store) -> Exit) -> Exit {
     block_on(async {
-        let store = Store::of(config).trusting(Trust::ProvenOrFinished);
+        let store = Store::of(config).trusting(Trust::SignedOrFinished);
         let exit = work(&store).await;
         store.close().await;
         exit

@@ -117,9 +117,9 @@ async fn adopt(config: &Config, store: &Store, yes: bool) -> Result<Exit, String
     require_key(config, store).await.map_err(|error| error.to_string())?;
     let limit = REQUEST_TIMEOUT;
     let (roll, upgrade, apply) = tokio::try_join!(
-        store.unproven_roll(limit),
-        store.unproven_work::<UpgradeDoc>(limit),
-        store.unproven_work::<ApplyDoc>(limit)
+        store.unsigned_roll(limit),
+        store.unsigned_work::<UpgradeDoc>(limit),
+        store.unsigned_work::<ApplyDoc>(limit)
     )
     .map_err(|error| format!("cannot read the unfinished work: {error}"))?;
     let (upgrade, apply) = (upgrade.filter(|it| it.is_unfinished), apply.filter(|it| it.is_unfinished));
@@ -139,7 +139,7 @@ async fn adopt(config: &Config, store: &Store, yes: bool) -> Result<Exit, String
         return Ok(exit);
     }
 
-    // The rolling restart comes first: other work with a proof would take one without it for aborted.
+    // The rolling restart comes first: signed work takes an unsigned one for aborted.
     // What an operator has agreed to is not shown, so it is not signed.
     let failed = |error: StoreError| error.describe("the work has got its proof");
     if let Some(roll) = &roll {
@@ -199,12 +199,12 @@ async fn objections(config: &Config, store: &Store) -> Result<Vec<Objection>, Do
 }
 
 /// The result of `read`, for a command that only shows work. It warns if the nodes ignore that work.
-pub(super) async fn also_unproven<T>(
+pub(super) async fn also_unsigned<T>(
     store: &Store,
     read: impl AsyncFn(&Store) -> Result<T, StoreError>,
 ) -> Result<T, StoreError> {
     match read(store).await {
-        Err(error) if error.is_unproven() => {
+        Err(error) if error.is_unsigned() => {
             print_remark(Priority::Warning, &format!("warning: {error}"));
             read(&store.trusting(Trust::Any)).await
         }

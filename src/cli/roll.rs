@@ -30,7 +30,7 @@ use super::Exit;
 use super::common::{confirm, fail, log_change, now, print, print_remark, terminal, user_and_node, with_store};
 use super::display::progress::{End, Screen, online};
 use super::irreversible;
-use super::key::{also_unproven, require_key};
+use super::key::{also_unsigned, require_key};
 use super::reset::{ResetArgs, reset};
 use super::together::TogetherArgs;
 
@@ -240,7 +240,7 @@ fn check_this_node(next: Config, verb: RollVerb) -> Result<Vec<String>, String> 
 async fn in_upgrade(config: &Config, store: &Store) -> Option<String> {
     let upgrade = match store.read_with_roll::<UpgradeDoc>(REQUEST_TIMEOUT).await {
         Ok((doc, roll)) => doc.seen_by(&config.this_node().name, roll.as_ref())?,
-        Err(error) if error.is_unproven() => return Some(error.to_string()),
+        Err(error) if error.is_unsigned() => return Some(error.to_string()),
         Err(error) => {
             return Some(format!(
                 "cannot read whether an upgrade of Kafka is in progress: {error}; check that the cluster responds: kafka-node status --cluster"
@@ -293,7 +293,7 @@ fn describe_verb(verb: RollVerb) -> &'static str {
 }
 
 async fn status(store: &Store, json: bool) -> Exit {
-    let roll = match also_unproven(store, async |store| store.read_roll(REQUEST_TIMEOUT).await).await {
+    let roll = match also_unsigned(store, async |store| store.read_roll(REQUEST_TIMEOUT).await).await {
         Ok(roll) => roll,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the rolling restart: {error}")),
     };

@@ -34,7 +34,7 @@ use super::common::{
 };
 use super::display::progress::{End, Screen, online};
 use super::irreversible;
-use super::key::{also_unproven, require_key};
+use super::key::{also_unsigned, require_key};
 use super::long_work::{Opening, PlanJson, StepJson};
 use super::reset::{ResetArgs, reset};
 use super::roll::{StatusArgs, at_planned_pause, json_with, stage_lines};
@@ -207,7 +207,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             }
         };
         let lenient = store.trusting(Trust::Any);
-        let command = Command { documents: if order.needs_proof() { store } else { &lenient }, ..command };
+        let command = Command { documents: if order.needs_signature() { store } else { &lenient }, ..command };
         let given = match order {
             OperatorOrder::Resume { .. } => command.resume::<ApplyDoc>().await,
             OperatorOrder::Pause | OperatorOrder::Abort => command.order(order).await,
@@ -342,7 +342,7 @@ async fn read(store: &Store) -> Result<(UpgradeDoc, Option<RollDoc>), StoreError
 }
 
 async fn status(config: &Config, store: &Store, json: bool) -> Exit {
-    let (mut doc, roll) = match also_unproven(store, read).await {
+    let (mut doc, roll) = match also_unsigned(store, read).await {
         Ok(read) => read,
         Err(error) => return fail(Exit::Unavailable, &format!("cannot read the upgrade: {error}")),
     };

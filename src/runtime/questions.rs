@@ -66,7 +66,7 @@ fn notice<W: LongWork<Seen: Followed>>(config: &Config, text: &[u8], follower: &
     let name = &config.this_node().name;
     let Some(question) = W::parse(text).ok().and_then(|doc| doc.task(name, None)) else { return };
     if question.work != WorkKind::Check {
-        // Any other task needs the proof of a regular read.
+        // Any other task needs a regular read, which checks the signature.
         return follower.advanced.notify_one();
     }
     let earlier_nodes = config.nodes.iter().take_while(|node| node.name != *name);

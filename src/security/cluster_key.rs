@@ -1,4 +1,4 @@
-//! The keys with which the nodes prove an operator's orders to each other: the one line of `cluster.key` beside the
+//! The keys with which the nodes sign an operator's orders: the one line of `cluster.key` beside the
 //! configuration file, and in a secured cluster the passwords of the nodes. One key in common is enough.
 //!
 //! Effects: reads and writes that file; reads the logins; random numbers; looks up a group.
@@ -24,7 +24,7 @@ use super::node_proof::{NodePasswords, nonce};
 /// These keep the tags apart from any other use of the secrets.
 const OF_ORDERS: &[u8] = b"kafka-node order 1";
 const OF_FINGERPRINTS: &[u8] = b"kafka-node key 1";
-/// In characters. Whoever reads a proof can try to guess the key.
+/// In characters. Whoever reads a signature can try to guess the key.
 const SHORTEST: usize = 32;
 /// In bytes.
 const FINGERPRINT: usize = 6;

@@ -75,7 +75,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         BackupFailed { since },
         LockHeld { healthy_for: since, settle: since },
         DocumentDamaged { text: text() },
-        OrderUnproven { text: text() },
+        CommandUnsigned { text: text() },
         ControlledShutdown { since, drain: None },
         MemberStopping { role, since },
         KernelToEnd { since },

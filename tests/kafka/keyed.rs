@@ -1,4 +1,4 @@
-//! The key with which the clusters of these tests prove their orders.
+//! The key with which the clusters of these tests sign their orders.
 
 use std::fs;
 use std::path::Path;

@@ -135,7 +135,7 @@ pub struct NodeFacts {
     /// The same for `ordered-reboot`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withholds_reboot: bool,
-    /// A fingerprint of each key with which it proves orders. `None` until the node has told them.
+    /// A fingerprint of each key with which it signs orders. `None` until the node has told them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<String>>,
 }
@@ -293,9 +293,9 @@ pub struct SharedState {
     /// The documents that cannot be parsed, each as a sentence with the command that repairs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<String>,
-    /// The same for the orders that this node ignores, because they have no proof.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unproven: Vec<String>,
+    /// The same for the orders that this node ignores, because they have no signature.
+    #[serde(default, rename = "unproven", skip_serializing_if = "Vec::is_empty")]
+    pub unsigned: Vec<String>,
     /// The switch that turns the watchdog off on all nodes. Its time may be over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog_off: Option<Box<WatchdogOff>>,
@@ -303,8 +303,8 @@ pub struct SharedState {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub actions_off: Vec<super::ActionOff>,
     /// A client may have removed or shortened one of these switches.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub are_switches_unproven: bool,
+    #[serde(default, rename = "are_switches_unproven", skip_serializing_if = "std::ops::Not::not")]
+    pub are_switches_unsigned: bool,
 }
 
 /// The reason in an order to stop all nodes that no person has given.
@@ -417,10 +417,10 @@ pub struct ClusterStop {
 pub enum Binds {
     #[default]
     All,
-    /// A node has concluded from the presences that all machines power off. Those have no proof, so each node must
+    /// A node has concluded from the presences that all machines power off. Those have no signature, so each node must
     /// know that of its own machine.
     PoweringOff,
-    /// The order has no proof.
+    /// The order has no signature.
     Nobody,
 }
 

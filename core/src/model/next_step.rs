@@ -73,7 +73,7 @@ impl WaitReason {
             | R::LockHeld { .. }
             | R::ResumeAwaited(_)
             | R::DocumentDamaged { .. }
-            | R::OrderUnproven { .. }
+            | R::CommandUnsigned { .. }
             | R::ControlledShutdown { .. }
             | R::MemberStopping { .. }
             | R::KernelToEnd { .. }

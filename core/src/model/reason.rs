@@ -223,9 +223,9 @@ pub enum WaitReason {
     /// A document that the nodes share cannot be parsed. `text` names it, and the command that repairs it.
     #[error("{text}")]
     DocumentDamaged { text: String },
-    /// A shared document orders something, and has no proof.
+    /// A shared document orders something, and has no signature.
     #[error("{text}")]
-    OrderUnproven { text: String },
+    CommandUnsigned { text: String },
     /// SIGTERM was sent. The broker is moving its partition leaderships to other brokers and closing its logs.
     #[error("the broker is shutting down ({} so far{})", Span(*.since), still_leads(*.drain))]
     ControlledShutdown { since: Duration, drain: Option<Drain> },
@@ -349,7 +349,7 @@ impl WaitReason {
             WaitReason::WorkStopped(_) => "work-stopped",
             WaitReason::BackupFailed { .. } => "backup-failed",
             WaitReason::DocumentDamaged { .. } => "document-damaged",
-            WaitReason::OrderUnproven { .. } => "order-unproven",
+            WaitReason::CommandUnsigned { .. } => "order-unproven",
             WaitReason::ControlledShutdown { .. } => "controlled-shutdown",
             WaitReason::MemberStopping { role: Role::Controller, .. } => "controller-stopping",
             WaitReason::MemberStopping { .. } => "zookeeper-stopping",

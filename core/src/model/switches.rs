@@ -111,8 +111,8 @@ impl Switches {
         self.cluster_actions = read.iter().filter(|it| !it.off.has_expired(now)).cloned().collect();
     }
 
-    /// What counts of the cluster's switches if they were read without a proof. They can switch something off, but what
-    /// this node knows to be off stays so until its end.
+    /// What counts of the cluster's switches if they were read without a signature. They can switch something off, but
+    /// what this node knows to be off stays so until its end.
     pub fn only_added(
         &self,
         off: Option<&WatchdogOff>,
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_without_a_proof_adds_switches_but_lifts_and_shortens_none() {
+    fn a_read_without_a_signature_adds_switches_but_lifts_and_shortens_none() {
         let off = |until: Option<&str>| {
             let (by, because, since) = Default::default();
             WatchdogOff { by, because, since, until: until.map(str::to_owned), scope: OffScope::Cluster }

@@ -1,4 +1,4 @@
-//! The shared documents that were damaged, or had no proof, when this node last read them.
+//! The shared documents that were damaged, or had no signature, when this node last read them.
 
 use crate::model::{Priority, SharedState, WaitReason};
 use crate::supervisor::NodeView;
@@ -12,8 +12,8 @@ impl DamagedDocuments {
     /// Takes note of a read, and returns the lines to log.
     pub(super) fn update(&mut self, shared: &SharedState) -> Vec<Output> {
         let damaged = shared.damaged.iter().map(|text| WaitReason::DocumentDamaged { text: text.clone() });
-        let unproven = shared.unproven.iter().map(|text| WaitReason::OrderUnproven { text: text.clone() });
-        let before = std::mem::replace(&mut self.0, damaged.chain(unproven).collect());
+        let unsigned = shared.unsigned.iter().map(|text| WaitReason::CommandUnsigned { text: text.clone() });
+        let before = std::mem::replace(&mut self.0, damaged.chain(unsigned).collect());
         if self.0.is_empty() && !before.is_empty() {
             return vec![Output::Announce(
                 Priority::Info,

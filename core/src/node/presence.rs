@@ -81,7 +81,7 @@ fn is_news_to_others(reason: &WaitReason) -> bool {
             | WaitReason::ResumeAwaited(_)
             | WaitReason::WorkStopped(_)
             | WaitReason::DocumentDamaged { .. }
-            | WaitReason::OrderUnproven { .. }
+            | WaitReason::CommandUnsigned { .. }
             | WaitReason::WatchdogOff(_)
             | WaitReason::FormerSettings { .. }
             | WaitReason::TakenOut { .. }

@@ -51,7 +51,7 @@ impl SwitchState {
 
     /// Follows the switch of the cluster, as the read `ask` has found it.
     pub(super) fn follow_cluster(&mut self, now: Now, ask: u64, shared: &SharedState) {
-        let (read, actions) = match shared.are_switches_unproven {
+        let (read, actions) = match shared.are_switches_unsigned {
             true => self.current.only_added(shared.watchdog_off.as_deref(), &shared.actions_off),
             false => (shared.watchdog_off.as_deref().cloned(), shared.actions_off.clone()),
         };

@@ -1,14 +1,14 @@
-//! What a document without a proof counts for. Such a document may be forged, or of a cluster that has no key yet, or
-//! older than the key.
+//! What a document without a signature counts for. Such a document may be forged, or of a cluster that has no key yet,
+//! or older than the key.
 //!
 //! # Invariants
 //! - No node gets a task from it.
-//! - Its unfinished work gets a proof only from `kafka-node key adopt`, which shows that work to an operator.
+//! - Its unfinished work gets a signature only from `kafka-node key adopt`, which shows that work to an operator.
 
 use crate::client::zookeeper::znode::ROLL;
 use crate::cluster::documents::json::ParseError;
-use crate::cluster::documents::proof::Ledger;
 use crate::cluster::documents::roll::{RollDoc, RollState};
+use crate::cluster::documents::signature::Ledger;
 use crate::model::RollVerb;
 
 use super::{Document, Procedure};
@@ -16,23 +16,23 @@ use super::{Document, Procedure};
 /// Which documents a reader takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
-    /// For a node that carries out orders. To it, finished work without a proof does not exist.
-    Proven,
+    /// For a node that carries out orders. To it, finished work without a signature does not exist.
+    Signed,
     /// For a command. It needs the past, such as the way back from the last upgrade.
-    ProvenOrFinished,
-    /// For a command that shows, pauses or ends work. What it writes has a proof only if the document had one.
+    SignedOrFinished,
+    /// For a command that shows, pauses or ends work. What it writes has a signature only if the document had one.
     Any,
 }
 
 impl Trust {
-    /// `finished` returns what counts of a document without a proof, unless that orders something.
+    /// `finished` returns what counts of a document without a signature, unless that orders something.
     fn admit<D: Default>(self, stored: &Document, doc: D, finished: impl Fn(&D) -> Option<D>) -> Result<D, ParseError> {
         let Err(doubt) = stored.serial else { return Ok(doc) };
         match (self, finished(&doc)) {
             (Trust::Any, _) => Ok(doc),
-            (Trust::Proven | Trust::ProvenOrFinished, None) => Err(ParseError::Unproven(doubt)),
-            (Trust::ProvenOrFinished, Some(finished)) => Ok(finished),
-            (Trust::Proven, Some(_)) => Ok(D::default()),
+            (Trust::Signed | Trust::SignedOrFinished, None) => Err(ParseError::Unsigned(doubt)),
+            (Trust::SignedOrFinished, Some(finished)) => Ok(finished),
+            (Trust::Signed, Some(_)) => Ok(D::default()),
         }
     }
 
@@ -45,8 +45,8 @@ impl Trust {
         self.admit(stored, RollDoc::parse_optional(&stored.text)?, finished)
     }
 
-    /// The rolling restart by which `work` decides. Without a proof, a finished one must not complete its stage. And if
-    /// it was erased, the stage must not begin again: an operator may have ended it. Both count as an abort.
+    /// The rolling restart by which `work` decides. Without a signature, a finished one must not complete its stage.
+    /// And if it was erased, the stage must not begin again: an operator may have ended it. Both count as an abort.
     pub(super) fn roll_of<P: Procedure>(
         self,
         work: &P,

@@ -10,8 +10,8 @@ use crate::cluster::documents::json::ParseError;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::witness;
 use crate::cluster::documents::procedure::stopped_work;
-use crate::cluster::documents::proof::Ledger;
 use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::signature::Ledger;
 use crate::machine::deadline::Deadline;
 use crate::model::{
     Binds, ChangeSeen, LockSeen, NodeName, Presence, RollTask, SharedOutcome, SharedState, UpgradeSeen,
@@ -143,18 +143,18 @@ impl Store {
     }
 }
 
-/// Parses each document separately, so that one that is damaged or has no proof disables only what depends on it.
+/// Parses each document separately, so that one that is damaged or has no signature disables only what depends on it.
 fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
     me: &NodeIdentity,
     documents: FollowedDocuments,
     ledger: &Ledger,
 ) -> SharedState {
     let lock = LockDoc::parse(&documents.lock.text);
-    let roll = Trust::Proven.roll(&documents.roll);
-    let (upgrade, apply) = (Trust::Proven.work::<U>(&documents.upgrade), Trust::Proven.work::<A>(&documents.apply));
+    let roll = Trust::Signed.roll(&documents.roll);
+    let (upgrade, apply) = (Trust::Signed.work::<U>(&documents.upgrade), Trust::Signed.work::<A>(&documents.apply));
     let cluster_stop = cluster_stop(&documents.cluster_stop);
     let is_stop_ignored = matches!(&cluster_stop, Ok(Some(order)) if order.binds == Binds::Nobody);
-    let ignored_stop = documents.cluster_stop.serial.err().filter(|_| is_stop_ignored).map(ParseError::Unproven);
+    let ignored_stop = documents.cluster_stop.serial.err().filter(|_| is_stop_ignored).map(ParseError::Unsigned);
     let errors = [
         (LOCK, lock.as_ref().err()),
         (ROLL, roll.as_ref().err()),
@@ -162,16 +162,16 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         (APPLY, apply.as_ref().err()),
         (CLUSTER_STOP, cluster_stop.as_ref().err().or(ignored_stop.as_ref())),
     ];
-    let sentences = |of_unproven: bool| {
+    let sentences = |of_unsigned: bool| {
         let found = errors.iter().filter_map(|(path, why)| Some(StoreError::Invalid(path, (*why)?.clone())));
-        found.filter(|error| error.is_unproven() == of_unproven).map(|error| error.to_string()).collect()
+        found.filter(|error| error.is_unsigned() == of_unsigned).map(|error| error.to_string()).collect()
     };
-    let (damaged, unproven) = (sentences(false), sentences(true));
+    let (damaged, unsigned) = (sentences(false), sentences(true));
     let cluster_stop = cluster_stop.unwrap_or_default();
 
     // The next task of long work depends on its rolling restart.
-    let upgrade = upgrade.and_then(|doc| Ok((Trust::Proven.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
-    let apply = apply.and_then(|doc| Ok((Trust::Proven.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
+    let upgrade = upgrade.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
+    let apply = apply.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
     let roll = roll.unwrap_or_default();
     let of_upgrade = upgrade.as_ref().and_then(|(roll, doc)| doc.awaited(roll.as_ref()));
     SharedState {
@@ -181,7 +181,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         lock: lock.map_or(LockSeen::Theirs, |lock| lock.seen(&me.machine, &me.node)),
         upgrade: upgrade.and_then(|(roll, doc)| doc.seen_by(&me.node, roll.as_ref())),
         change: apply.and_then(|(roll, doc)| doc.seen_by(&me.node, roll.as_ref())).map(Box::new),
-        // This only prevents a restart, so it needs no proof.
+        // This only prevents a restart, so it needs no signature.
         is_applied: A::parse(&documents.apply.text).is_ok_and(|doc| doc.is_complete()),
         is_braked: documents.is_braked,
         roll_seen: Box::new(roll.as_ref().map(|roll| roll.seen_by(&me.node)).unwrap_or_default()),
@@ -189,9 +189,9 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         cluster_stop,
         witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line)).collect(),
         damaged,
-        unproven,
+        unsigned,
         watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),
-        are_switches_unproven: documents.watchdog.is_doubtful(),
+        are_switches_unsigned: documents.watchdog.is_doubtful(),
         actions_off: watchdog::actions_off(&documents.watchdog.text),
     }
 }

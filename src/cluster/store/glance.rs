@@ -1,7 +1,7 @@
 //! Reads the presences and the documents without a write, and without waiting for one slow broker.
 //!
 //! Nothing proves that the result is current or permanent. So neither a lock nor the safety check may depend on it, and
-//! long work is shown whether or not it has a proof.
+//! long work is shown whether or not it has a signature.
 //!
 //! Effects: reads ZooKeeper or the topics.
 

@@ -123,7 +123,7 @@ impl ZooKeeperSession {
         begun.await
     }
 
-    /// Writes a document again, with no other change than that of its proof, and returns it as examined.
+    /// Writes a document again, with no other change than that of its signature, and returns it as examined.
     async fn rewrite(&self, path: &'static str, warrant: &Warrant, limit: Duration) -> Result<Document, StoreError> {
         let rewritten = self.ask_with(limit, |client| async move {
             loop {

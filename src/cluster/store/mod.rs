@@ -11,8 +11,8 @@
 //!
 //! `glance` reads without a write, and without waiting for a slow broker.
 //!
-//! A document that gives orders needs a proof. `notary` adds it to each write and examines each read, and `admission`
-//! says what counts without one.
+//! A document that gives orders needs a signature. `notary` adds it to each write and examines each read, and
+//! `admission` says what counts without one.
 //!
 //! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`).
 //! Documents are persistent: they survive sessions, reboots and the node that wrote them. Only the restart token
@@ -59,8 +59,8 @@ use super::documents::error::DocumentError;
 use super::documents::json::{MAX_SIZE, ParseError};
 use super::documents::lock::{Holder, LockDoc};
 pub use super::documents::procedure::Procedure;
-use super::documents::proof::{Doubt, Place};
 use super::documents::roll::RollDoc;
+use super::documents::signature::{Doubt, Place};
 use crate::cluster::documents::identity::{NodeIdentity, wall_clock};
 use crate::cluster::documents::presence::OnlineNode;
 pub use admission::Trust;
@@ -90,12 +90,12 @@ pub(crate) struct Document {
     /// A document that replaces another one at the same path has a higher number. `None` if there is no document.
     pub number: Option<i64>,
     place: Place,
-    /// That of its proof, once `notary` has found one that holds.
+    /// That of its signature, once `notary` has found one that holds.
     pub serial: Result<u64, Doubt>,
 }
 
 impl Document {
-    /// It has no proof, although this node has a key.
+    /// It has no signature, although this node has a key.
     fn is_doubtful(&self) -> bool {
         self.serial.is_err_and(|doubt| doubt != Doubt::NoKey)
     }
@@ -103,7 +103,7 @@ impl Document {
 
 impl Default for Document {
     fn default() -> Document {
-        Document { text: Vec::new(), number: None, place: Place::default(), serial: Err(Doubt::NoProof) }
+        Document { text: Vec::new(), number: None, place: Place::default(), serial: Err(Doubt::NoSignature) }
     }
 }
 
@@ -148,7 +148,7 @@ pub enum StoreError {
         "the maintenance lock and the plan of the upgrade are being moved from ZooKeeper to a Kafka topic; try again"
     )]
     Moving,
-    /// The document at this path cannot be parsed, or has no proof. Only an operator can replace it.
+    /// The document at this path cannot be parsed, or has no signature. Only an operator can replace it.
     #[error("{}: {}{}", .0, .1, remedy(.0, .1))]
     Invalid(&'static str, ParseError),
     /// The current document does not allow the change; the text says why.
@@ -163,8 +163,8 @@ impl StoreError {
         DocumentError::from(self.clone()).describe(done)
     }
 
-    pub fn is_unproven(&self) -> bool {
-        matches!(self, StoreError::Invalid(_, ParseError::Unproven(_)))
+    pub fn is_unsigned(&self) -> bool {
+        matches!(self, StoreError::Invalid(_, ParseError::Unsigned(_)))
     }
 
     /// True if nothing was written. After every other error the change may have been made.
@@ -249,15 +249,15 @@ impl Store {
             },
             ClusterKind::Kraft { .. } => Backend::Topic(topic()),
         };
-        Store { backend, notary: Notary::of(config), trust: Trust::Proven }
+        Store { backend, notary: Notary::of(config), trust: Trust::Signed }
     }
 
     /// The store behind a session that exists already.
     pub fn in_session(session: Arc<ZooKeeperSession>, notary: Arc<Notary>) -> Store {
-        Store { backend: Backend::ZooKeeper(session), notary, trust: Trust::Proven }
+        Store { backend: Backend::ZooKeeper(session), notary, trust: Trust::Signed }
     }
 
-    /// The same store and connections, for a reader who takes other documents than the proven ones too.
+    /// The same store and connections, for a reader who takes other documents than the signed ones too.
     pub fn trusting(&self, trust: Trust) -> Store {
         Store { backend: self.backend.clone(), notary: Arc::clone(&self.notary), trust }
     }
@@ -601,7 +601,7 @@ impl Store {
         }
     }
 
-    /// Lets `edit` see the verdict on the document's proof, and signs its result.
+    /// Lets `edit` see the verdict on the document's signature, and signs its result.
     fn edit_order(
         &self,
         warrant: &Warrant,

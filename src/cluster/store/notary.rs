@@ -1,4 +1,4 @@
-//! Signs and examines the documents that give orders. `documents::proof` says what a proof covers.
+//! Signs and examines the documents that give orders. `documents::signature` says what a signature covers.
 //!
 //! The keys are read again before each use, so that a key counts as soon as it is copied. A disk that hangs leaves the
 //! last ones in effect.
@@ -17,7 +17,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
 use crate::client::zookeeper::znode::{APPLY, ROLL, UPGRADE, WATCHDOG};
-use crate::cluster::documents::proof::{Doubt, Ledger, Place, Proof};
+use crate::cluster::documents::signature::{Doubt, Ledger, Place, Signature};
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -129,16 +129,16 @@ impl Notary {
 }
 
 impl Warrant {
-    /// The document as it is `stored` at `path`, without its proof and with the verdict on that.
+    /// The document as it is `stored` at `path`, without its signature and with the verdict on that.
     pub(crate) fn examine(&self, path: &str, stored: Document) -> Document {
-        let missing = if self.keys.is_empty() { Doubt::NoKey } else { Doubt::NoProof };
-        let Some((text, Proof { serial, tags })) = Proof::detach(&stored.text) else {
+        let missing = if self.keys.is_empty() { Doubt::NoKey } else { Doubt::NoSignature };
+        let Some((text, Signature { serial, tags })) = Signature::detach(&stored.text) else {
             return Document { serial: Err(missing), ..stored };
         };
         let serial = if self.keys.is_empty() {
             Err(Doubt::NoKey)
         } else if !self.keys.verify(&covered(path, &stored.place, serial, &text), &tags) {
-            Err(Doubt::WrongProof)
+            Err(Doubt::WrongSignature)
         } else if self.ledger.is_outdated(path, serial) {
             Err(Doubt::Replayed)
         } else {
@@ -153,7 +153,8 @@ impl Warrant {
         self.sign_as(path, &current.place.next(), self.ledger.next_serial(path, current.serial.ok(), clock), text)
     }
 
-    /// What to store for a copy of an examined `document` at another `place`. It has a proof if the original has one.
+    /// What to store for a copy of an examined `document` at another `place`. It has a signature if the original has
+    /// one.
     pub(super) fn copy(&self, path: &str, document: &Document, place: &Place) -> String {
         let text = String::from_utf8_lossy(&document.text).into_owned();
         document.serial.map(|serial| self.sign_as(path, place, serial, &text)).unwrap_or(text)
@@ -163,7 +164,7 @@ impl Warrant {
         if text.is_empty() || self.keys.is_empty() {
             return text.to_owned();
         }
-        Proof { serial, tags: self.keys.sign(&covered(path, place, serial, text)) }.attach_to(text)
+        Signature { serial, tags: self.keys.sign(&covered(path, place, serial, text)) }.attach_to(text)
     }
 }
 

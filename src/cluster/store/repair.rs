@@ -1,4 +1,4 @@
-//! Replaces a shared document that is damaged or has no proof, for `lock reset`, `roll reset`, `upgrade reset` and
+//! Replaces a shared document that is damaged or has no signature, for `lock reset`, `roll reset`, `upgrade reset` and
 //! `stop --cluster --withdraw`. No supervisor does this: only an operator can know that the lost content does not
 //! matter.
 //!
@@ -59,8 +59,8 @@ impl Resettable {
     fn damage<P: Procedure>(self, document: &Document) -> Option<ParseError> {
         match self {
             Resettable::Lock => LockDoc::parse(&document.text).err(),
-            Resettable::Roll => Trust::Proven.roll(document).err(),
-            Resettable::Upgrade | Resettable::Apply => Trust::Proven.work::<P>(document).err(),
+            Resettable::Roll => Trust::Signed.roll(document).err(),
+            Resettable::Upgrade | Resettable::Apply => Trust::Signed.work::<P>(document).err(),
             Resettable::ClusterStop => cluster_stop(document).err(),
         }
     }
@@ -80,14 +80,14 @@ impl fmt::Display for Resettable {
 
 /// The end of the error message for the document at `path`: the command that repairs it.
 pub(crate) fn remedy(path: &str, damage: &ParseError) -> &'static str {
-    let is_unproven = matches!(damage, ParseError::Unproven(_));
+    let is_unsigned = matches!(damage, ParseError::Unsigned(_));
     match path {
         _ if damage.is_of_later_release() => "",
-        ROLL if is_unproven => "; if it is yours: kafka-node key adopt; if not: kafka-node roll reset --because TEXT",
-        UPGRADE if is_unproven => {
+        ROLL if is_unsigned => "; if it is yours: kafka-node key adopt; if not: kafka-node roll reset --because TEXT",
+        UPGRADE if is_unsigned => {
             "; if it is yours: kafka-node key adopt; if not: kafka-node upgrade reset --because TEXT"
         }
-        APPLY if is_unproven => "; if it is yours: kafka-node key adopt; if not: kafka-node apply reset --because TEXT",
+        APPLY if is_unsigned => "; if it is yours: kafka-node key adopt; if not: kafka-node apply reset --because TEXT",
         LOCK => "; to repair it: kafka-node lock reset --because TEXT",
         ROLL => "; to repair it: kafka-node roll reset --because TEXT",
         UPGRADE => "; to repair it: kafka-node upgrade reset --because TEXT",

@@ -30,7 +30,7 @@ impl Store {
             .await
     }
 
-    /// The order with the verdict on its proof. The keys are read only if there is one.
+    /// The order with the verdict on its signature. The keys are read only if there is one.
     pub(super) async fn examined_stop(&self, stored: Document) -> Document {
         if stored.number.is_none() {
             return stored;

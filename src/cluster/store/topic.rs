@@ -29,7 +29,7 @@ use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::presence::{age, tells_of_brake};
-use crate::cluster::documents::proof::Place;
+use crate::cluster::documents::signature::Place;
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::clock::unix_millis;

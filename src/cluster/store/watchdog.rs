@@ -2,7 +2,7 @@
 //! actions (`kafka-node actions report --cluster`).
 //!
 //! A document that cannot be parsed counts as off: an operator may have meant that, and without the watchdog a cluster
-//! is no worse than plain Kafka. For the same reason only switching on needs a proof (`node::switches`).
+//! is no worse than plain Kafka. For the same reason only switching on needs a signature (`node::switches`).
 //!
 //! Effects: reads and writes ZooKeeper or the topic.
 
@@ -28,7 +28,7 @@ struct SwitchDoc {
 }
 
 impl SwitchDoc {
-    /// The document that a command changes and signs. If the `stored` one has no proof, a client may have removed
+    /// The document that a command changes and signs. If the `stored` one has no signature, a client may have removed
     /// switches from it that the nodes still keep, as this node's `known` ones show.
     fn completed(self, stored: &Document, known: &Switches) -> SwitchDoc {
         if !stored.is_doubtful() {

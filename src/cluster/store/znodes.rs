@@ -5,7 +5,7 @@
 //!   created empty, so its version 0 never has content. If a person deletes the znode and it is created again,
 //!   ZooKeeper therefore refuses a write that is based on a version from before the deletion.
 //! - The order to stop all nodes is a new znode each time, because the number of an order is the transaction that
-//!   created the znode (`czxid`). Its proof covers that number, so it is written a second time.
+//!   created the znode (`czxid`). Its signature covers that number, so it is written a second time.
 //! - The restart token is an ephemeral znode: if its holder crashes, the token expires with the session.
 //! - A presence is an ephemeral znode at `/kafka-node/nodes/NAME`. It is written only when it changes, so the age of
 //!   the znode shows how long the state has been the same. If an earlier session of the same node left a presence, it
@@ -33,7 +33,7 @@ use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, NODES, ROLL, UPGRADE, W
 use crate::cluster::documents::identity::{self, NodeIdentity};
 use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
-use crate::cluster::documents::proof::{Place, Proof};
+use crate::cluster::documents::signature::{Place, Signature};
 use crate::machine::clock::unix_millis;
 use crate::model::{BrokerId, NodeName, Presence};
 
@@ -210,11 +210,11 @@ async fn write(
     text: &[u8],
     protects: bool,
 ) -> Result<(), StoreError> {
-    let [before, after] = [&data, text].map(|text| Proof::detach(text).map(|(text, _)| text));
-    let is_only_new_proof = after.is_some() && before == after && current.is_some_and(|stat| stat.version == 0);
+    let [before, after] = [&data, text].map(|text| Signature::detach(text).map(|(text, _)| text));
+    let is_only_new_signature = after.is_some() && before == after && current.is_some_and(|stat| stat.version == 0);
     let mode = match path {
         TOKEN => CreateMode::Ephemeral,
-        CLUSTER_STOP if !is_only_new_proof => CreateMode::Persistent,
+        CLUSTER_STOP if !is_only_new_signature => CreateMode::Persistent,
         _ => {
             let Some(stat) = current else {
                 make(client, HOME, protects).await?;
@@ -252,7 +252,7 @@ async fn write(
             return Err(StoreError::Conflict);
         }
     }
-    // The next try knows the place that the proof must cover.
+    // The next try knows the place that the signature must cover.
     if after.is_some() { Err(StoreError::Conflict) } else { Ok(()) }
 }
 

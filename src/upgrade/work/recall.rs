@@ -92,16 +92,16 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
     .ok()?
 }
 
-/// An upgrade without a proof may be older than the key. But a client may have written it too, so it must not keep the
-/// node from starting with a release that does not exist.
+/// An upgrade without a signature may be older than the key. But a client may have written it too, so it must not keep
+/// the node from starting with a release that does not exist.
 async fn own_release(config: &Config, store: &Store, limit: Duration) -> Result<Option<Release>, StoreError> {
     let read = async |trust| {
         let (doc, roll) = store.trusting(trust).read_with_roll::<UpgradeDoc>(limit).await?;
         Ok::<_, StoreError>(doc.upgrade.and_then(|it| it.release_of(&config.this_node().name, roll.as_ref())))
     };
-    match read(Trust::Proven).await {
+    match read(Trust::Signed).await {
         Ok(Some(release)) => return Ok(Some(release)),
-        Err(error) if !error.is_unproven() => return Err(error),
+        Err(error) if !error.is_unsigned() => return Err(error),
         Ok(None) | Err(_) => {}
     }
     // Without its phase, the node would start a ZooKeeper server that the cluster no longer has.

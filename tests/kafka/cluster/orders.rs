@@ -58,7 +58,7 @@ fn combined_node() -> Bed {
 }
 
 #[test]
-fn an_order_needs_a_proof_and_is_checked_all_the_same() {
+fn an_order_needs_a_signature_and_is_checked_all_the_same() {
     let mut bed = combined_node();
     bed.start_all();
     says(&bed, "status --cluster --wait 2m", true, "");

@@ -73,12 +73,12 @@ async fn a_presence_is_written_when_it_changes_and_never_else() {
             damaged: Vec::new(),
             awaited: Vec::new(),
             stopped: None,
-            unproven: Vec::new(),
+            unsigned: Vec::new(),
             is_applied: false,
             is_braked: false,
             roll_seen: Box::default(),
             actions_off: Vec::new(),
-            are_switches_unproven: true,
+            are_switches_unsigned: true,
             watchdog_off: None,
         }
     );

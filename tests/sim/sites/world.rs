@@ -349,12 +349,12 @@ impl World {
             damaged: Vec::new(),
             awaited: Vec::new(),
             stopped: None,
-            unproven: Vec::new(),
+            unsigned: Vec::new(),
             is_applied: false,
             is_braked: false,
             roll_seen: Box::default(),
             actions_off: Vec::new(),
-            are_switches_unproven: false,
+            are_switches_unsigned: false,
             watchdog_off: None,
         }
     }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 
-use super::proof::Doubt;
+use super::signature::Doubt;
 
 /// The largest document that is written or parsed, in bytes. ZooKeeper itself refuses more than 1 MiB.
 pub const MAX_SIZE: usize = 512 * 1024;
@@ -25,7 +25,7 @@ pub enum ParseError {
     #[error("{0}; install the same kafka-node release on all nodes")]
     LaterRelease(String),
     #[error("this order is ignored, because {0}")]
-    Unproven(Doubt),
+    Unsigned(Doubt),
 }
 
 impl ParseError {

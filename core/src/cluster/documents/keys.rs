@@ -1,4 +1,4 @@
-//! Whether the nodes can prove orders to each other. Each presence has a fingerprint of each key of its node.
+//! Whether the nodes can sign orders. Each presence has a fingerprint of each key of its node.
 
 use crate::model::{Objection, ObjectionCode};
 

@@ -8,6 +8,6 @@ pub mod keys;
 pub mod lock;
 pub mod presence;
 pub mod procedure;
-pub mod proof;
 pub mod roll;
+pub mod signature;
 pub mod workflow;

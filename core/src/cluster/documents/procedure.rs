@@ -14,8 +14,8 @@ pub trait Procedure: Clone + Default + PartialEq + Send + 'static {
 
     fn parse(bytes: &[u8]) -> Result<Self, ParseError>;
     fn render(&self) -> String;
-    /// What may count of it without a proof; `None` if it orders something. An open question is dropped: a command that
-    /// has died can leave one.
+    /// What may count of it without a signature; `None` if it orders something. An open question is dropped: a command
+    /// that has died can leave one.
     fn as_finished(&self) -> Option<Self>;
     /// The id for the rolling restart of the next stage, unless the work is over.
     fn next_roll(&self) -> Option<String>;

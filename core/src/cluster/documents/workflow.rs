@@ -249,7 +249,7 @@ impl OperatorOrder {
     }
 
     /// Work can be paused and ended without the key, and whoever has written it.
-    pub fn needs_proof(self) -> bool {
+    pub fn needs_signature(self) -> bool {
         matches!(self, OperatorOrder::Resume { .. })
     }
 

@@ -101,12 +101,12 @@ impl Driver {
             damaged: Vec::new(),
             awaited: Vec::new(),
             stopped: None,
-            unproven: Vec::new(),
+            unsigned: Vec::new(),
             is_applied: false,
             is_braked: false,
             roll_seen: Box::default(),
             actions_off: Vec::new(),
-            are_switches_unproven: false,
+            are_switches_unsigned: false,
             watchdog_off: None,
         };
         self.tell(Event::SharedState { ask: self.council().0, outcome: SharedOutcome::Seen(shared) });

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use serde_json::json;
 
-use crate::cluster::documents::proof::{Place, Proof};
 use crate::cluster::documents::roll::RollState;
+use crate::cluster::documents::signature::{Place, Signature};
 use crate::model::{ALL_POWER_OFF, Release, RollVerb, StepResult, WorkKind};
 use crate::security::cluster_key::ClusterKeys;
 
@@ -43,7 +43,7 @@ fn change(state: &str, stage: &serde_json::Value, batch: &serde_json::Value) -> 
     json!({"v": 1, "change": change}).to_string()
 }
 
-/// Each gives this node a task if it has a proof.
+/// Each gives this node a task if it has a signature.
 fn orders() -> Vec<(&'static str, String)> {
     let question = |sets_up| {
         let check = ReleaseCheck { id: "q".to_owned(), kafka: "4.9.9".to_owned(), sets_up, ..ReleaseCheck::default() };
@@ -102,7 +102,7 @@ enum Forgery {
     ChangedByte(Index, u8),
     Cut(Index),
     OwnTags(Vec<u8>),
-    ProofOfAnother(Index),
+    SignatureOfAnother(Index),
     WrittenAgain(u64),
     FromOtherCluster,
     /// The later version was erased.
@@ -117,7 +117,7 @@ fn forgery() -> impl Strategy<Value = Forgery> {
         (any::<Index>(), 1..=u8::MAX).prop_map(|(at, bits)| Forgery::ChangedByte(at, bits)),
         any::<Index>().prop_map(Forgery::Cut),
         proptest::collection::vec(any::<u8>(), 0..70).prop_map(Forgery::OwnTags),
-        any::<Index>().prop_map(Forgery::ProofOfAnother),
+        any::<Index>().prop_map(Forgery::SignatureOfAnother),
         (9..u64::MAX).prop_map(Forgery::WrittenAgain),
         Just(Forgery::FromOtherCluster),
         Just(Forgery::Restored),
@@ -126,22 +126,22 @@ fn forgery() -> impl Strategy<Value = Forgery> {
 
 proptest! {
     #[test]
-    fn a_document_gives_a_task_with_its_proof_and_none_after_any_forgery(order: Index, forgery in forgery()) {
+    fn a_document_gives_a_task_with_its_signature_and_none_after_any_forgery(order: Index, forgery in forgery()) {
         let (mut node, (path, text)) = (warrant(&["key"]), order.get(&orders()).clone());
         let mut document = signed(&node, path, &text);
         prop_assert!(has_task(&read(&node, &[(path, document.clone())]).0), "{}", text);
 
-        let proof = Proof::detach(&document.text).expect("a proof").1;
+        let signature = Signature::detach(&document.text).expect("a signature").1;
         match forgery {
             Forgery::Unsigned => document = stored(text),
             Forgery::OtherKey => document = signed(&warrant(&["other"]), path, &text),
             Forgery::ForOtherPath => document = signed(&node, LOCK, &text),
             Forgery::ChangedByte(at, bits) => *at.get_mut(&mut document.text) ^= bits,
             Forgery::Cut(at) => document.text.truncate(at.index(document.text.len())),
-            Forgery::OwnTags(tags) => document = stored(Proof { tags, ..proof }.attach_to(&text)),
-            Forgery::ProofOfAnother(other) => {
+            Forgery::OwnTags(tags) => document = stored(Signature { tags, ..signature }.attach_to(&text)),
+            Forgery::SignatureOfAnother(other) => {
                 let other = signed(&node, path, &other.get(&orders()).1.replace("\"v\"", " \"v\""));
-                document = stored(Proof::detach(&other.text).expect("a proof").1.attach_to(&text));
+                document = stored(Signature::detach(&other.text).expect("a signature").1.attach_to(&text));
             }
             Forgery::WrittenAgain(version) => document.place.version = version,
             Forgery::FromOtherCluster => document.place.origin = "other".to_owned(),
@@ -172,7 +172,7 @@ fn a_withdrawn_order_to_stop_cannot_return_to_its_place() {
     assert!(has_task(&read(&node, &order).0), "it counts as long as it stays");
     node.ledger = read(&node, &[]).1;
     let state = read(&node, &order).0;
-    assert!(!has_task(&state) && state.unproven[0].contains("has seen a later one"), "{state:?}");
+    assert!(!has_task(&state) && state.unsigned[0].contains("has seen a later one"), "{state:?}");
 }
 
 #[test]
@@ -193,20 +193,20 @@ fn a_true_upgrade_neither_completes_nor_repeats_a_stage_by_a_forged_or_erased_ro
 }
 
 #[test]
-fn finished_work_without_a_proof_raises_no_alarm_and_stays_readable_for_commands() {
+fn finished_work_without_a_signature_raises_no_alarm_and_stays_readable_for_commands() {
     let mut finished = upgrade();
     finished.upgrade.iter_mut().for_each(|it| it.state = RollState::Done);
     let document = stored(finished.render());
     let state = read(&warrant(&["key"]), &[(UPGRADE, document.clone())]).0;
-    assert_eq!((state.unproven, state.damaged), (vec![], vec![]));
-    assert_eq!(Trust::ProvenOrFinished.work(&document), Ok(finished));
-    assert_eq!(Trust::Proven.work(&document), Ok(UpgradeDoc::default()));
+    assert_eq!((state.unsigned, state.damaged), (vec![], vec![]));
+    assert_eq!(Trust::SignedOrFinished.work(&document), Ok(finished));
+    assert_eq!(Trust::Signed.work(&document), Ok(UpgradeDoc::default()));
 }
 
 #[test]
-fn an_aborted_change_without_a_proof_leaves_no_broker_to_fill_and_no_throttle() {
+fn an_aborted_change_without_a_signature_leaves_no_broker_to_fill_and_no_throttle() {
     let fill = json!({"is": "move", "goal": {"fill": [2], "drain": [], "directories": []}});
-    let doc: ApplyDoc = Trust::ProvenOrFinished.work(&stored(change("aborted", &fill, &json!([])))).expect("finished");
+    let doc: ApplyDoc = Trust::SignedOrFinished.work(&stored(change("aborted", &fill, &json!([])))).expect("finished");
     let text = doc.render();
     assert!(text.contains(r#""fill":[]"#) && text.contains("aborted") && !text.contains(r#""throttle":1,"#), "{text}");
 }

@@ -217,11 +217,11 @@ impl World {
             change: None,
             awaited: Vec::new(),
             stopped: self.documents.roll.as_ref().and_then(RollDoc::stopped),
-            unproven: Vec::new(),
+            unsigned: Vec::new(),
             is_applied: false,
             is_braked: brakes.any(|it| it.quota.or(it.demand).is_some()),
             actions_off: Vec::new(),
-            are_switches_unproven: false,
+            are_switches_unsigned: false,
             damaged: Vec::new(),
             watchdog_off: None,
         }

@@ -1,7 +1,7 @@
-//! The proof that an operator's command, or a node that carries it out, has written a document. Any client with the
-//! right to write can replace a document, so a node follows only those with a proof.
+//! A signature shows that an operator's command, or a node that carries it out, has written a document. Any client with
+//! the right to write can replace a document, so a node follows only those with a signature.
 //!
-//! The proof is the last field of the JSON, where earlier releases ignore it. Its tags cover the text, and:
+//! The signature is the last field of the JSON, `proof`. Its tags cover the text, and:
 //! - its [`Place`] in the store, so a copy that is written again counts for nothing;
 //! - a serial number, which only rises. A client can also erase newer records, until an old one is the current one in
 //!   its old place. So each node keeps a [`Ledger`] of the serial numbers that it has seen.
@@ -34,43 +34,43 @@ impl Place {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof {
+pub struct Signature {
     pub serial: u64,
     /// One for each key of the writer.
     pub tags: Vec<u8>,
 }
 
-impl Proof {
+impl Signature {
     /// `text` is a JSON object with at least one field.
     pub fn attach_to(&self, text: &str) -> String {
         let tags = BASE64_URL_SAFE_NO_PAD.encode(&self.tags);
         format!("{}{FIELD}{}.{tags}{END}", text.strip_suffix('}').unwrap_or(text), self.serial)
     }
 
-    /// The inverse of [`Proof::attach_to`].
-    pub fn detach(stored: &[u8]) -> Option<(String, Proof)> {
-        let (fields, proof) = str::from_utf8(stored).ok()?.strip_suffix(END)?.rsplit_once(FIELD)?;
-        let (serial, tags) = proof.split_once('.')?;
-        let proof = Proof { serial: serial.parse().ok()?, tags: BASE64_URL_SAFE_NO_PAD.decode(tags).ok()? };
-        Some((format!("{fields}}}"), proof))
+    /// The inverse of [`Signature::attach_to`].
+    pub fn detach(stored: &[u8]) -> Option<(String, Signature)> {
+        let (fields, signature) = str::from_utf8(stored).ok()?.strip_suffix(END)?.rsplit_once(FIELD)?;
+        let (serial, tags) = signature.split_once('.')?;
+        let signature = Signature { serial: serial.parse().ok()?, tags: BASE64_URL_SAFE_NO_PAD.decode(tags).ok()? };
+        Some((format!("{fields}}}"), signature))
     }
 }
 
-/// Why a document is not proven.
+/// Why a document is not signed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Error)]
 pub enum Doubt {
     #[default]
     #[error("it has no proof, so a client or a kafka-node without the key has written it")]
-    NoProof,
+    NoSignature,
     #[error("cluster.key is missing or unreadable on this node")]
     NoKey,
     #[error("it was altered or copied, or written with another key than that of this node")]
-    WrongProof,
+    WrongSignature,
     #[error("this node has seen a later one")]
     Replayed,
 }
 
-/// The latest proven version of each document that this node has seen, by its path.
+/// The latest signed version of each document that this node has seen, by its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger(BTreeMap<String, Seen>);
 
@@ -90,7 +90,7 @@ impl Ledger {
     }
 
     /// For the document that follows the one with the serial number `current`. The clock, in milliseconds, only helps a
-    /// new machine that finds no proven document.
+    /// new machine that finds no signed document.
     pub fn next_serial(&self, path: &str, current: Option<u64>, clock: u64) -> u64 {
         let latest = current.max(self.0.get(path).map(|seen| seen.serial));
         latest.map_or(0, |serial| serial.saturating_add(1)).max(clock)
@@ -104,7 +104,7 @@ impl Ledger {
         self.raise(path, Seen { serial, is_withdrawn: false, id: id.to_owned() });
     }
 
-    /// The document was deleted, which leaves no proof.
+    /// The document was deleted, which leaves no signature.
     pub fn note_withdrawal(&mut self, path: &str) {
         self.0.entry(path.to_owned()).and_modify(|seen| seen.is_withdrawn = true);
     }
@@ -125,12 +125,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proof_is_one_more_field_and_comes_off_again() {
-        let (text, proof) = (r#"{"v":1,"because":",\"proof\":\"1.AA"}"#, Proof { serial: 7, tags: vec![255; 64] });
-        let stored = proof.attach_to(text);
+    fn a_signature_is_one_more_field_and_comes_off_again() {
+        let (text, signature) =
+            (r#"{"v":1,"because":",\"proof\":\"1.AA"}"#, Signature { serial: 7, tags: vec![255; 64] });
+        let stored = signature.attach_to(text);
         assert_eq!(serde_json::from_str::<serde_json::Value>(&stored).expect("JSON")["v"], 1);
-        assert_eq!(Proof::detach(stored.as_bytes()), Some((text.to_owned(), proof)));
-        assert_eq!(Proof::detach(text.as_bytes()), None);
+        assert_eq!(Signature::detach(stored.as_bytes()), Some((text.to_owned(), signature)));
+        assert_eq!(Signature::detach(text.as_bytes()), None);
     }
 
     #[test]

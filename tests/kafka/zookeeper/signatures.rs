@@ -44,12 +44,12 @@ async fn a_true_order_counts_for_nothing_when_it_is_written_again() {
     }
     let later = state(&room).await;
     assert_eq!((later.roll, later.cluster_stop.map(|it| it.binds)), (RollTask::Rest, Some(Binds::Nobody)));
-    assert_eq!(later.unproven.iter().filter(|it| it.contains("altered or copied")).count(), 2, "{:?}", later.unproven);
+    assert_eq!(later.unsigned.iter().filter(|it| it.contains("altered or copied")).count(), 2, "{:?}", later.unsigned);
     machine.check("can-reboot", 1, &[]);
 
     machine.check("roll reset --because forged", 0, &["no rolling restart is in progress"]);
     machine.check("stop --cluster --withdraw", 0, &["is withdrawn"]);
-    assert_eq!(state(&room).await.unproven, [""; 0]);
+    assert_eq!(state(&room).await.unsigned, [""; 0]);
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn the_dry_run_of_a_rolling_reboot_names_a_node_that_would_only_report_it(
 }
 
 #[tokio::test]
-async fn work_without_a_proof_is_paused_without_the_key_and_continues_only_after_its_adoption() {
+async fn work_without_a_signature_is_paused_without_the_key_and_continues_only_after_its_adoption() {
     let room = Room::new("order-adopted").await;
     let machine = Machine::new(&room);
     let release = |kafka: &str| Release { kafka: kafka.to_owned(), protocol: Some("2.6".to_owned()), migration: None };
@@ -124,7 +124,7 @@ async fn work_without_a_proof_is_paused_without_the_key_and_continues_only_after
     machine.check("upgrade pause", 0, &["warning: "]);
     machine.check("upgrade resume --yes", 69, &["kafka-node key adopt"]);
     machine.check("key adopt", 2, &["Kafka 3.9.1", "--yes"]);
-    assert_eq!(state(&room).await.unproven.len(), 1);
+    assert_eq!(state(&room).await.unsigned.len(), 1);
 
     machine.check("key adopt --yes", 0, &["the nodes follow this work"]);
     machine.check("key adopt --yes", 0, &["no unfinished work"]);
@@ -141,9 +141,9 @@ async fn a_command_does_not_sign_that_a_client_has_removed_a_switch() {
     let mut known = Switches::default();
     known.follow_actions_of_cluster(&withheld, "");
     overwrite(&room, WATCHDOG, br#"{"v":1,"off":null}"#).await;
-    assert!(state(&room).await.are_switches_unproven);
+    assert!(state(&room).await.are_switches_unsigned);
 
     room.store().set_watchdog(Some(off), &known, LIMIT).await.expect("switched");
     let signed = state(&room).await;
-    assert_eq!((signed.are_switches_unproven, signed.actions_off), (false, withheld.into()));
+    assert_eq!((signed.are_switches_unsigned, signed.actions_off), (false, withheld.into()));
 }
