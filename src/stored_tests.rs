@@ -29,11 +29,11 @@ use crate::client::zookeeper::znode::{APPLY, LOCK, NODES, ROLL, UPGRADE, WATCHDO
 use crate::cluster::documents::identity::TopicFields;
 use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::documents::signature::{Doubt, Ledger};
+use crate::cluster::documents::signature::{Doubt, ReplayGuard};
 use crate::cluster::documents::{json, presence};
 use crate::cluster::store::claims::{Claims, path_and_version};
-use crate::cluster::store::notary::{Notary, Warrant, is_signed};
 use crate::cluster::store::presences::{Presences, TIME};
+use crate::cluster::store::signer::{Signer, Warrant, is_signed};
 use crate::cluster::store::tail::{Entry, Fold};
 use crate::cluster::store::{CLUSTER_STOP, Document, Procedure, origin, stop_order, topic, watchdog};
 use crate::config::security::SecurityPhase;
@@ -152,7 +152,7 @@ impl Recording {
         let source = Source { path: top.join("etc/kafka-node.toml"), node: Some(NODE.to_owned()), host_names: vec![] };
         let config = node_config::load_in_phase(&source).unwrap_or_else(|error| panic!("{name}: {error}"));
         let (release, records) = (name.split('-').next().unwrap().to_owned(), records(&top.join("documents.jsonl")));
-        let warrant = Notary::of(&config).read_warrant();
+        let warrant = Signer::of(&config).read_warrant();
         Recording { name, release, copy, config, records, warrant }
     }
 
@@ -243,8 +243,8 @@ impl Recording {
                 assert_eq!(chosen_logins::earlier(config, &later).unwrap().to_string(), text);
             }
             ("orders-seen", _) => {
-                assert_whole(&text, &self.warrant.ledger);
-                assert!(self.warrant.ledger.is_outdated(ROLL, 0));
+                assert_whole(&text, &self.warrant.replay_guard);
+                assert!(self.warrant.replay_guard.is_outdated(ROLL, 0));
             }
             ("temporary-settings", _) => {
                 let record = temporary::of_any_run(state_dir).unwrap();
@@ -333,7 +333,7 @@ impl Recording {
     /// The document without its signature, which must fit if the recording has a key.
     fn examined(&self, record: &Record, path: &str, stored: Document) -> Document {
         // The recorded serial numbers are those of the last versions, and would make the others replays.
-        let warrant = Warrant { keys: self.warrant.keys.clone(), ledger: Ledger::default() };
+        let warrant = Warrant { keys: self.warrant.keys.clone(), replay_guard: ReplayGuard::default() };
         let document = warrant.examine(path, stored.clone());
         // The signature covers the transaction that creates a znode, so only the second write can have a valid one.
         if self.has_key() && record.version != Some(0) {

@@ -26,7 +26,7 @@ use crate::client::kafka::prober::BrokerProber;
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::store::turns::LastHolder;
-use crate::cluster::store::{Notary, Store};
+use crate::cluster::store::{Signer, Store};
 use crate::cluster::watch::controllers::Controllers;
 use crate::cluster::watch::liveness::{BrokerLiveness, MemberLiveness};
 use crate::cluster::watch::peer_machine::PeerMachine;
@@ -69,7 +69,7 @@ pub struct Probes {
     /// permission to restart a hung service).
     pub(super) session: Arc<ZooKeeperSession>,
     topic: Option<Arc<Store>>,
-    notary: Arc<Notary>,
+    signer: Arc<Signer>,
     /// The KRaft controllers, if the broker uses them.
     controllers: Option<Arc<Controllers>>,
     /// The KRaft controllers, if the broker does not use them yet, but this node already has one.
@@ -124,7 +124,7 @@ impl Probes {
             identity: NodeIdentity::here(config, life).map(Arc::new),
             session: Arc::new(ZooKeeperSession::of_supervisor(config.with_zookeeper().unwrap_or(config))),
             topic: topic_of(config),
-            notary: Notary::of(config),
+            signer: Signer::of(config),
             controllers: Controllers::of(config).map(Arc::new),
             new_controllers: config.other_member().and_then(Controllers::of).map(Arc::new),
             check,
@@ -314,7 +314,7 @@ impl Probes {
             plan,
             session,
             topic: self.topic.clone(),
-            notary: Arc::clone(&self.notary),
+            signer: Arc::clone(&self.signer),
             controllers: self.controllers.clone(),
             identity,
             child: self.child.clone(),

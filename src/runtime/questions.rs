@@ -44,11 +44,11 @@ impl QuestionWatch {
         if !self.listener.is_empty() {
             return;
         }
-        let SharedDocuments { plan, session, topic, notary, upgrade, change, child, .. } = documents;
+        let SharedDocuments { plan, session, topic, signer, upgrade, change, child, .. } = documents;
         let inquiries = self.inquiries.get_or_insert_with(|| inquiries::serve(child)).clone();
         let store = match (topic, session) {
             (Some(topic), _) => topic,
-            (None, Some(session)) if !session.is_left() => Arc::new(Store::in_session(session, notary)),
+            (None, Some(session)) if !session.is_left() => Arc::new(Store::in_session(session, signer)),
             (None, _) => return,
         };
         let listener = Arc::new(move |path: &str, text: &[u8]| match path {

@@ -23,7 +23,7 @@ use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::preconditions::questions::OTHER_REPLY;
 use crate::cluster::safety::failover::needs_no_turn;
 use crate::cluster::store::turns::{FENCINGS, LastHolder, by_clock, next_request};
-use crate::cluster::store::{Notary, Store, StoreError};
+use crate::cluster::store::{Signer, Store, StoreError};
 use crate::cluster::watch::controllers::Controllers;
 use crate::config::Config;
 use crate::machine::background::spawn_blocking;
@@ -105,7 +105,7 @@ pub(super) struct SharedDocuments {
     /// The store of a cluster without ZooKeeper, with its connections and what it has read.
     pub topic: Option<Arc<Store>>,
     /// For the requests through `session`.
-    pub notary: Arc<Notary>,
+    pub signer: Arc<Signer>,
     pub controllers: Option<Arc<Controllers>>,
     /// The identity of this node, or the reason why it is unknown.
     pub identity: Result<Arc<NodeIdentity>, String>,
@@ -249,7 +249,7 @@ impl SharedDocuments {
 
     async fn send(&self, request: SharedRequest) -> Result<SharedReply, String> {
         if let Some(session) = self.session.as_ref().filter(|session| !session.is_left()) {
-            let store = Store::in_session(Arc::clone(session), Arc::clone(&self.notary));
+            let store = Store::in_session(Arc::clone(session), Arc::clone(&self.signer));
             let reply = request.clone().send(&store, &self.plan.config, self.identity.as_deref(), PROBE_LIMIT).await?;
             // If a migration has moved the documents out of ZooKeeper, nothing was written: they are in the topic, or a
             // child process completes their move.

@@ -8,7 +8,7 @@
 use crate::client::zookeeper::znode::ROLL;
 use crate::cluster::documents::json::ParseError;
 use crate::cluster::documents::roll::{RollDoc, RollState};
-use crate::cluster::documents::signature::Ledger;
+use crate::cluster::documents::signature::ReplayGuard;
 use crate::model::RollVerb;
 
 use super::{Document, Procedure};
@@ -51,12 +51,12 @@ impl Trust {
         self,
         work: &P,
         stored: &Document,
-        ledger: &Ledger,
+        replay_guard: &ReplayGuard,
     ) -> Result<Option<RollDoc>, ParseError> {
         let roll = self.roll(stored)?;
         let own = work.next_roll().filter(|_| stored.serial.is_err() && self != Trust::Any);
         let found = Trust::Any.roll(stored)?.map(|roll| roll.id);
-        let Some(id) = own.filter(|id| found.as_ref() == Some(id) || ledger.id(ROLL) == Some(id)) else {
+        let Some(id) = own.filter(|id| found.as_ref() == Some(id) || replay_guard.id(ROLL) == Some(id)) else {
             return Ok(roll);
         };
         let state = RollState::Aborted { by: "a client, or a kafka-node without the key".to_owned() };

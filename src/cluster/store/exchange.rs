@@ -1,6 +1,6 @@
 //! A supervisor's regular exchange with the store: it publishes its presence, and learns what the documents mean for it.
 //!
-//! Effects: reads and writes ZooKeeper or the topic; through `notary`, the keys and the ledger.
+//! Effects: reads and writes ZooKeeper or the topic; through `signer`, the keys and the replay guard.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::cluster::documents::lock::LockDoc;
 use crate::cluster::documents::presence::witness;
 use crate::cluster::documents::procedure::stopped_work;
 use crate::cluster::documents::roll::RollDoc;
-use crate::cluster::documents::signature::Ledger;
+use crate::cluster::documents::signature::ReplayGuard;
 use crate::machine::deadline::Deadline;
 use crate::model::{
     Binds, ChangeSeen, LockSeen, NodeName, Presence, RollTask, SharedOutcome, SharedState, UpgradeSeen,
 };
 
-use super::notary::Warrant;
+use super::signer::Warrant;
 use super::stop_order::cluster_stop;
 use super::{Backend, CLUSTER_STOP, Document, Procedure, Store, StoreError, Trust, watchdog};
 
@@ -51,8 +51,8 @@ impl FollowedDocuments {
         }
     }
 
-    /// `ledger` after these documents, which were examined.
-    fn noted_in(&self, mut ledger: Ledger) -> Ledger {
+    /// `replay_guard` after these documents, which were examined.
+    fn noted_in(&self, mut replay_guard: ReplayGuard) -> ReplayGuard {
         let roll = RollDoc::parse(&self.roll.text).map(|roll| roll.id).unwrap_or_default();
         for (path, document, id) in [
             (ROLL, &self.roll, roll.as_str()),
@@ -61,12 +61,12 @@ impl FollowedDocuments {
             (CLUSTER_STOP, &self.cluster_stop, ""),
             (WATCHDOG, &self.watchdog, ""),
         ] {
-            document.serial.into_iter().for_each(|serial| ledger.note(path, serial, id));
+            document.serial.into_iter().for_each(|serial| replay_guard.note(path, serial, id));
         }
         if self.cluster_stop.number.is_none() {
-            ledger.note_withdrawal(CLUSTER_STOP);
+            replay_guard.note_withdrawal(CLUSTER_STOP);
         }
-        ledger
+        replay_guard
     }
 }
 
@@ -79,15 +79,15 @@ impl Store {
         limit: Duration,
     ) -> SharedOutcome {
         let deadline = Deadline::after(limit);
-        let warrant = self.notary.warrant().await;
+        let warrant = self.signer.warrant().await;
         let mut presence = presence.clone();
         presence.facts.iter_mut().for_each(|facts| facts.keys = Some(warrant.keys.fingerprints()));
         let documents = match self.announce(me, &presence, deadline.left()).await {
             Ok(documents) => documents.examined(&warrant),
             Err(error) => return SharedOutcome::Unread(error.to_string()),
         };
-        let ledger = documents.noted_in(warrant.ledger);
-        self.notary.remember(ledger.clone()).await;
+        let replay_guard = documents.noted_in(warrant.replay_guard);
+        self.signer.remember(replay_guard.clone()).await;
 
         let inherit = |lock: &LockDoc| lock.inherit(&me.machine, &me.node).map(|lock| lock.render());
         if presence.healthy && LockDoc::parse(&documents.lock.text).is_ok_and(|lock| inherit(&lock).is_some()) {
@@ -95,7 +95,7 @@ impl Store {
             let _ = self.change_lock(deadline.left(), |lock| Ok((inherit(lock), ()))).await;
         }
         let shared = self.share_facts::<U>(&me.node, &presence, &documents, deadline.left()).await;
-        let mut state = shared_state::<U, A>(me, documents, &ledger);
+        let mut state = shared_state::<U, A>(me, documents, &replay_guard);
         // A worker would decide by a document that lacks the mode of this node. The next exchange tries again.
         if shared.is_err()
             && let Some(upgrade) = &mut state.upgrade
@@ -147,7 +147,7 @@ impl Store {
 fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen>>(
     me: &NodeIdentity,
     documents: FollowedDocuments,
-    ledger: &Ledger,
+    replay_guard: &ReplayGuard,
 ) -> SharedState {
     let lock = LockDoc::parse(&documents.lock.text);
     let roll = Trust::Signed.roll(&documents.roll);
@@ -170,8 +170,8 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
     let cluster_stop = cluster_stop.unwrap_or_default();
 
     // The next task of long work depends on its rolling restart.
-    let upgrade = upgrade.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
-    let apply = apply.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, ledger)?, doc))).ok();
+    let upgrade = upgrade.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, replay_guard)?, doc))).ok();
+    let apply = apply.and_then(|doc| Ok((Trust::Signed.roll_of(&doc, &documents.roll, replay_guard)?, doc))).ok();
     let roll = roll.unwrap_or_default();
     let of_upgrade = upgrade.as_ref().and_then(|(roll, doc)| doc.awaited(roll.as_ref()));
     SharedState {

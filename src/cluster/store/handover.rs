@@ -28,7 +28,7 @@ use zookeeper_client::{Client, Error};
 use crate::client::zookeeper::session::ZooKeeperSession;
 use crate::client::zookeeper::znode::{APPLY, HOME, LOCK, ROLL, UPGRADE, WATCHDOG, make, read};
 
-use super::notary::Warrant;
+use super::signer::Warrant;
 use super::{Backend, CLUSTER_STOP, Document, Store, StoreError, TOKEN};
 
 /// This znode exists as soon as the documents are being moved.
@@ -64,7 +64,7 @@ impl Store {
         if session.begin_move(limit).await? {
             return Ok(());
         }
-        let warrant = self.notary.warrant().await;
+        let warrant = self.signer.warrant().await;
         for path in [LOCK, ROLL, UPGRADE, APPLY, WATCHDOG] {
             let document = session.rewrite(path, &warrant, limit).await?;
             if !document.text.is_empty() {

@@ -11,7 +11,7 @@
 //!
 //! `glance` reads without a write, and without waiting for a slow broker.
 //!
-//! A document that gives orders needs a signature. `notary` adds it to each write and examines each read, and
+//! A document that gives orders needs a signature. `signer` adds it to each write and examines each read, and
 //! `admission` says what counts without one.
 //!
 //! A document that cannot be parsed disables only what depends on it, until an operator replaces it (`repair`).
@@ -29,8 +29,8 @@ mod exchange;
 pub(crate) mod glance;
 pub(crate) mod handover;
 mod news;
-pub(crate) mod notary;
 pub mod repair;
+pub(crate) mod signer;
 pub(crate) mod stop_order;
 pub(crate) mod topic;
 pub(crate) mod watchdog;
@@ -65,9 +65,9 @@ use crate::cluster::documents::identity::{NodeIdentity, wall_clock};
 use crate::cluster::documents::presence::OnlineNode;
 pub use admission::Trust;
 use exchange::FollowedDocuments;
-pub use notary::Notary;
-use notary::{Warrant, is_signed};
 use repair::remedy;
+pub use signer::Signer;
+use signer::{Warrant, is_signed};
 use topic::Topic;
 
 /// The order to stop all nodes. It remains until it is withdrawn, also while nodes reboot. A node obeys each order
@@ -90,7 +90,7 @@ pub(crate) struct Document {
     /// A document that replaces another one at the same path has a higher number. `None` if there is no document.
     pub number: Option<i64>,
     place: Place,
-    /// That of its signature, once `notary` has found one that holds.
+    /// That of its signature, once `signer` has found one that holds.
     pub serial: Result<u64, Doubt>,
 }
 
@@ -223,7 +223,7 @@ impl StepError for StoreError {
 #[derive(Debug)]
 pub struct Store {
     backend: Backend,
-    notary: Arc<Notary>,
+    signer: Arc<Signer>,
     trust: Trust,
 }
 
@@ -249,17 +249,17 @@ impl Store {
             },
             ClusterKind::Kraft { .. } => Backend::Topic(topic()),
         };
-        Store { backend, notary: Notary::of(config), trust: Trust::Signed }
+        Store { backend, signer: Signer::of(config), trust: Trust::Signed }
     }
 
     /// The store behind a session that exists already.
-    pub fn in_session(session: Arc<ZooKeeperSession>, notary: Arc<Notary>) -> Store {
-        Store { backend: Backend::ZooKeeper(session), notary, trust: Trust::Signed }
+    pub fn in_session(session: Arc<ZooKeeperSession>, signer: Arc<Signer>) -> Store {
+        Store { backend: Backend::ZooKeeper(session), signer, trust: Trust::Signed }
     }
 
     /// The same store and connections, for a reader who takes other documents than the signed ones too.
     pub fn trusting(&self, trust: Trust) -> Store {
-        Store { backend: self.backend.clone(), notary: Arc::clone(&self.notary), trust }
+        Store { backend: self.backend.clone(), signer: Arc::clone(&self.signer), trust }
     }
 
     /// The session, if the brokers keep their metadata in ZooKeeper.
@@ -433,9 +433,9 @@ impl Store {
 
     /// The same, with the last rolling restart.
     pub async fn read_with_roll<P: Procedure>(&self, limit: Duration) -> Result<(P, Option<RollDoc>), StoreError> {
-        let ledger = self.notary.warrant().await.ledger;
+        let replay_guard = self.signer.warrant().await.replay_guard;
         let (work, roll) = tokio::try_join!(self.read::<P>(limit), self.stored(limit, ROLL))?;
-        let roll = self.trust.roll_of(&work, &roll, &ledger).map_err(|why| StoreError::Invalid(ROLL, why))?;
+        let roll = self.trust.roll_of(&work, &roll, &replay_guard).map_err(|why| StoreError::Invalid(ROLL, why))?;
         Ok((work, roll))
     }
 
@@ -570,7 +570,7 @@ impl Store {
         path: &'static str,
         edit: impl Fn(&Document) -> Edited,
     ) -> Result<Boxed, StoreError> {
-        let warrant = if is_signed(path) { Some(self.notary.warrant().await) } else { None };
+        let warrant = if is_signed(path) { Some(self.signer.warrant().await) } else { None };
         let edit = |stored: &Document| {
             let (text, answer) = match &warrant {
                 Some(warrant) => self.edit_order(warrant, path, stored, &edit)?,

@@ -35,7 +35,7 @@ impl Store {
         if stored.number.is_none() {
             return stored;
         }
-        self.notary.warrant().await.examine(CLUSTER_STOP, stored)
+        self.signer.warrant().await.examine(CLUSTER_STOP, stored)
     }
 
     /// Withdraws the current order, within `limit`. Returns whether there was one.

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use kafka_node::client::zookeeper::session::ZooKeeperSession;
-use kafka_node::cluster::store::{Notary, Store};
+use kafka_node::cluster::store::{Signer, Store};
 use kafka_node::model::SessionId;
 use zookeeper_client::{Acls, Client, CreateMode, Stat};
 
@@ -211,5 +211,5 @@ pub fn store(servers: String) -> Store {
 }
 
 pub fn store_in(session: Arc<ZooKeeperSession>) -> Store {
-    Store::in_session(session, Notary::of(&crate::keyed::config("node = [{ name = 'n', id = 1 }]", "n")))
+    Store::in_session(session, Signer::of(&crate::keyed::config("node = [{ name = 'n', id = 1 }]", "n")))
 }

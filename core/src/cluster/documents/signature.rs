@@ -4,7 +4,7 @@
 //! The signature is the last field of the JSON, `proof`. Its tags cover the text, and:
 //! - its [`Place`] in the store, so a copy that is written again counts for nothing;
 //! - a serial number, which only rises. A client can also erase newer records, until an old one is the current one in
-//!   its old place. So each node keeps a [`Ledger`] of the serial numbers that it has seen.
+//!   its old place. So each node keeps a [`ReplayGuard`] of the serial numbers that it has seen.
 //!
 //! Absent on purpose: the keys, and the calculation of a tag.
 
@@ -72,7 +72,7 @@ pub enum Doubt {
 
 /// The latest signed version of each document that this node has seen, by its path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ledger(BTreeMap<String, Seen>);
+pub struct ReplayGuard(BTreeMap<String, Seen>);
 
 /// A later one is greater.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ struct Seen {
     id: String,
 }
 
-impl Ledger {
+impl ReplayGuard {
     pub fn is_outdated(&self, path: &str, serial: u64) -> bool {
         self.0.get(path).is_some_and(|seen| serial < seen.serial || (serial == seen.serial && seen.is_withdrawn))
     }
@@ -109,7 +109,7 @@ impl Ledger {
         self.0.entry(path.to_owned()).and_modify(|seen| seen.is_withdrawn = true);
     }
 
-    pub fn merge(&mut self, other: Ledger) {
+    pub fn merge(&mut self, other: ReplayGuard) {
         other.0.into_iter().for_each(|(path, seen)| self.raise(&path, seen));
     }
 
@@ -135,19 +135,19 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_never_goes_back_and_a_new_document_passes_it_whatever_the_clock_says() {
-        let mut ledger = Ledger::default();
-        ledger.note("stop", 50, "later");
-        ledger.note("stop", 40, "earlier");
-        assert_eq!([49, 50].map(|serial| ledger.is_outdated("stop", serial)), [true, false]);
-        assert_eq!(ledger.id("stop"), Some("later"));
+    fn a_replay_guard_never_goes_back_and_a_new_document_passes_it_whatever_the_clock_says() {
+        let mut replay_guard = ReplayGuard::default();
+        replay_guard.note("stop", 50, "later");
+        replay_guard.note("stop", 40, "earlier");
+        assert_eq!([49, 50].map(|serial| replay_guard.is_outdated("stop", serial)), [true, false]);
+        assert_eq!(replay_guard.id("stop"), Some("later"));
 
-        let stored = ledger.clone();
-        ledger.note_withdrawal("stop");
-        ledger.merge(stored);
-        assert!(ledger.is_outdated("stop", 50));
+        let stored = replay_guard.clone();
+        replay_guard.note_withdrawal("stop");
+        replay_guard.merge(stored);
+        assert!(replay_guard.is_outdated("stop", 50));
         for (current, clock, next) in [(None, 3, 51), (Some(60), 3, 61), (None, 99, 99)] {
-            assert_eq!(ledger.next_serial("stop", current, clock), next);
+            assert_eq!(replay_guard.next_serial("stop", current, clock), next);
         }
     }
 }

@@ -20,7 +20,7 @@ fn me() -> NodeIdentity {
 }
 
 fn warrant(secrets: &[&str]) -> Warrant {
-    Warrant { keys: ClusterKeys::of(secrets), ledger: Ledger::default() }
+    Warrant { keys: ClusterKeys::of(secrets), replay_guard: ReplayGuard::default() }
 }
 
 fn roll(id: &str, verb: RollVerb) -> RollDoc {
@@ -78,13 +78,13 @@ fn signed(writer: &Warrant, path: &str, text: &str) -> Document {
     stored(writer.sign(path, &before, text))
 }
 
-/// What the node makes of these documents, and its ledger afterwards.
-fn read(reader: &Warrant, documents: &[(&str, Document)]) -> (SharedState, Ledger) {
+/// What the node makes of these documents, and its replay guard afterwards.
+fn read(reader: &Warrant, documents: &[(&str, Document)]) -> (SharedState, ReplayGuard) {
     let [roll, upgrade, apply, cluster_stop] = [ROLL, UPGRADE, APPLY, CLUSTER_STOP]
         .map(|path| documents.iter().find(|it| it.0 == path).map(|it| it.1.clone()).unwrap_or_default());
     let documents = FollowedDocuments { roll, upgrade, apply, cluster_stop, ..Default::default() }.examined(reader);
-    let ledger = documents.noted_in(reader.ledger.clone());
-    (shared_state::<UpgradeDoc, ApplyDoc>(&me(), documents, &ledger), ledger)
+    let replay_guard = documents.noted_in(reader.replay_guard.clone());
+    (shared_state::<UpgradeDoc, ApplyDoc>(&me(), documents, &replay_guard), replay_guard)
 }
 
 fn has_task(state: &SharedState) -> bool {
@@ -148,7 +148,7 @@ proptest! {
             Forgery::Restored => {
                 let current = node.examine(path, document.clone());
                 let text = node.sign(path, &current, &text).into_bytes();
-                node.ledger = read(&node, &[(path, Document { text, place: current.place.next(), ..current })]).1;
+                node.replay_guard = read(&node, &[(path, Document { text, place: current.place.next(), ..current })]).1;
             }
         }
         let state = read(&node, &[(path, document)]).0;
@@ -168,9 +168,9 @@ fn one_key_in_common_is_enough_and_a_node_without_any_follows_nothing() {
 fn a_withdrawn_order_to_stop_cannot_return_to_its_place() {
     let mut node = warrant(&["key"]);
     let order = [(CLUSTER_STOP, signed(&node, CLUSTER_STOP, r#"{"v":1}"#))];
-    node.ledger = read(&node, &order).1;
+    node.replay_guard = read(&node, &order).1;
     assert!(has_task(&read(&node, &order).0), "it counts as long as it stays");
-    node.ledger = read(&node, &[]).1;
+    node.replay_guard = read(&node, &[]).1;
     let state = read(&node, &order).0;
     assert!(!has_task(&state) && state.unsigned[0].contains("has seen a later one"), "{state:?}");
 }
@@ -188,7 +188,7 @@ fn a_true_upgrade_neither_completes_nor_repeats_a_stage_by_a_forged_or_erased_ro
     assert_eq!(task(&node, stored(done(&own))), None);
 
     let aborted = roll(&own, RollVerb::Restart).abort("ada").expect("it runs").render();
-    node.ledger = read(&node, &[(ROLL, signed(&node, ROLL, &aborted))]).1;
+    node.replay_guard = read(&node, &[(ROLL, signed(&node, ROLL, &aborted))]).1;
     assert_eq!([task(&node, Document::default()), task(&node, stored(done("other")))], [None, None]);
 }
 

@@ -3,7 +3,7 @@
 //! The keys are read again before each use, so that a key counts as soon as it is copied. A disk that hangs leaves the
 //! last ones in effect.
 //!
-//! Effects: reads the keys; reads and writes the ledger in `state_dir`; the clock.
+//! Effects: reads the keys; reads and writes the replay guard in `state_dir`; the clock.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -17,7 +17,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
 use crate::client::zookeeper::znode::{APPLY, ROLL, UPGRADE, WATCHDOG};
-use crate::cluster::documents::signature::{Doubt, Ledger, Place, Signature};
+use crate::cluster::documents::signature::{Doubt, Place, ReplayGuard, Signature};
 use crate::config::Config;
 use crate::logs::lock;
 use crate::machine::atomic_write::{Durability, write_whole};
@@ -38,36 +38,36 @@ pub(crate) fn is_signed(path: &str) -> bool {
     SIGNED.contains(&path)
 }
 
-pub struct Notary {
+pub struct Signer {
     keys: KeyFiles,
-    ledger_file: PathBuf,
+    replay_file: PathBuf,
     /// `None` before the first read.
     known: Mutex<Option<Warrant>>,
     /// The first read has ended, or has taken too long.
     has_tried: AtomicBool,
-    /// Locked during each access to the files, so that a disk that hangs holds only one thread. It has what the ledger's
-    /// file had at the last access.
-    files: Arc<tokio::sync::Mutex<Ledger>>,
+    /// Locked during each access to the files, so that a disk that hangs holds only one thread. It has what the replay
+    /// guard's file had at the last access.
+    files: Arc<tokio::sync::Mutex<ReplayGuard>>,
 }
 
-/// The keys and the ledger at one moment. A document must be read after that moment, or it may seem outdated.
+/// The keys and the replay guard at one moment. A document must be read after that moment, or it may seem outdated.
 #[derive(Clone, Default)]
 pub(crate) struct Warrant {
     pub keys: ClusterKeys,
-    pub ledger: Ledger,
+    pub replay_guard: ReplayGuard,
 }
 
-impl fmt::Debug for Notary {
+impl fmt::Debug for Signer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Notary")
+        f.write_str("Signer")
     }
 }
 
-impl Notary {
-    pub fn of(config: &Config) -> Arc<Notary> {
-        Arc::new(Notary {
+impl Signer {
+    pub fn of(config: &Config) -> Arc<Signer> {
+        Arc::new(Signer {
             keys: KeyFiles::of(config),
-            ledger_file: config.paths.state_dir.join("orders-seen"),
+            replay_file: config.paths.state_dir.join("orders-seen"),
             known: Mutex::default(),
             has_tried: AtomicBool::default(),
             files: Arc::default(),
@@ -77,53 +77,53 @@ impl Notary {
     /// It has no key if the disk has never delivered one.
     pub(super) async fn warrant(self: &Arc<Self>) -> Warrant {
         if self.has_tried.load(Ordering::Relaxed) {
-            self.unless_busy(Notary::read).await;
+            self.unless_busy(Signer::read).await;
         } else {
-            let first = async { self.access(Arc::clone(&self.files).lock_owned().await, Notary::read).await };
+            let first = async { self.access(Arc::clone(&self.files).lock_owned().await, Signer::read).await };
             let _ = timeout(FIRST_LIMIT, first).await;
             self.has_tried.store(true, Ordering::Relaxed);
         }
         lock(&self.known).clone().unwrap_or_default()
     }
 
-    /// As [`Notary::warrant`], without a time limit.
+    /// As [`Signer::warrant`], without a time limit.
     #[cfg(test)]
     pub(crate) fn read_warrant(&self) -> Warrant {
-        self.read(&mut Ledger::default());
+        self.read(&mut ReplayGuard::default());
         lock(&self.known).clone().unwrap_or_default()
     }
 
-    /// Adds `seen` to the ledger. If its file cannot be written, this process still has the entries.
-    pub(super) async fn remember(self: &Arc<Self>, seen: Ledger) {
-        lock(&self.known).iter_mut().for_each(|known| known.ledger.merge(seen.clone()));
-        self.unless_busy(Notary::write).await;
+    /// Adds `seen` to the replay guard. If its file cannot be written, this process still has the entries.
+    pub(super) async fn remember(self: &Arc<Self>, seen: ReplayGuard) {
+        lock(&self.known).iter_mut().for_each(|known| known.replay_guard.merge(seen.clone()));
+        self.unless_busy(Signer::write).await;
     }
 
-    async fn unless_busy(self: &Arc<Self>, work: fn(&Notary, &mut Ledger)) {
+    async fn unless_busy(self: &Arc<Self>, work: fn(&Signer, &mut ReplayGuard)) {
         if let Ok(stored) = Arc::clone(&self.files).try_lock_owned() {
             let _ = timeout(LATER_LIMIT, self.access(stored, work)).await;
         }
     }
 
-    async fn access(self: &Arc<Self>, mut stored: OwnedMutexGuard<Ledger>, work: fn(&Notary, &mut Ledger)) {
-        let notary = Arc::clone(self);
-        let _ = spawn_blocking(move || work(&notary, &mut stored)).await;
+    async fn access(self: &Arc<Self>, mut stored: OwnedMutexGuard<ReplayGuard>, work: fn(&Signer, &mut ReplayGuard)) {
+        let signer = Arc::clone(self);
+        let _ = spawn_blocking(move || work(&signer, &mut stored)).await;
     }
 
-    fn read(&self, stored: &mut Ledger) {
+    fn read(&self, stored: &mut ReplayGuard) {
         let keys = self.keys.read();
-        *stored = read_file(&self.ledger_file).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        *stored = read_file(&self.replay_file).ok().and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
         let mut known = lock(&self.known);
         let known = known.get_or_insert_default();
         known.keys = keys;
-        known.ledger.merge(stored.clone());
+        known.replay_guard.merge(stored.clone());
     }
 
-    fn write(&self, stored: &mut Ledger) {
-        let Some(ledger) = lock(&self.known).as_ref().map(|known| known.ledger.clone()) else { return };
-        let text = serde_json::to_vec(&ledger).unwrap_or_default(); // serializing strings and numbers cannot fail
-        if ledger != *stored && write_whole(&self.ledger_file, &text, 0o640, Durability::PowerCut).is_ok() {
-            *stored = ledger;
+    fn write(&self, stored: &mut ReplayGuard) {
+        let Some(replay_guard) = lock(&self.known).as_ref().map(|known| known.replay_guard.clone()) else { return };
+        let text = serde_json::to_vec(&replay_guard).unwrap_or_default(); // serializing strings and numbers cannot fail
+        if replay_guard != *stored && write_whole(&self.replay_file, &text, 0o640, Durability::PowerCut).is_ok() {
+            *stored = replay_guard;
         }
     }
 }
@@ -139,7 +139,7 @@ impl Warrant {
             Err(Doubt::NoKey)
         } else if !self.keys.verify(&covered(path, &stored.place, serial, &text), &tags) {
             Err(Doubt::WrongSignature)
-        } else if self.ledger.is_outdated(path, serial) {
+        } else if self.replay_guard.is_outdated(path, serial) {
             Err(Doubt::Replayed)
         } else {
             Ok(serial)
@@ -150,7 +150,7 @@ impl Warrant {
     /// What to store for `text` in place of the document `current`, which was examined.
     pub(super) fn sign(&self, path: &str, current: &Document, text: &str) -> String {
         let clock = u64::try_from(unix_millis()).unwrap_or_default();
-        self.sign_as(path, &current.place.next(), self.ledger.next_serial(path, current.serial.ok(), clock), text)
+        self.sign_as(path, &current.place.next(), self.replay_guard.next_serial(path, current.serial.ok(), clock), text)
     }
 
     /// What to store for a copy of an examined `document` at another `place`. It has a signature if the original has
