@@ -12,7 +12,7 @@ use crate::config::{Source, TrialCluster};
 use crate::machine::proc::ignores_hangup;
 use crate::machine::programs::quoted;
 use crate::setup::checksum;
-use crate::trial::{News, Nodes, Request, Trial, become_node};
+use crate::trial::{NodeUpdate, Nodes, Request, Trial, become_node};
 
 use super::common::{block_on, fail, interrupted, signalled};
 use super::{Exit, print};
@@ -107,11 +107,11 @@ async fn follow(trial: &Trial, nodes: &mut Nodes<'_>) -> Result<(), String> {
         tokio::time::sleep(LOOK_INTERVAL).await;
         for node in &mut nodes.all {
             let name = &node.config.this_node().name;
-            for news in node.look() {
-                match news {
-                    News::Event(event) if event.severity == "debug" => {}
-                    News::Event(event) => _ = print(&format!("{name}: {}", event.text)),
-                    News::Exited(exit, _) => {
+            for update in node.look() {
+                match update {
+                    NodeUpdate::Event(event) if event.severity == "debug" => {}
+                    NodeUpdate::Event(event) => _ = print(&format!("{name}: {}", event.text)),
+                    NodeUpdate::Exited(exit, _) => {
                         has_failed = !exit.success() && exit.code() != Some(Exit::StayDown.code().into());
                         let how = if has_failed { format!("exited ({exit})") } else { "stopped".to_owned() };
                         let again = format!("; to start it again: kafka-node --node {name} run");
@@ -134,11 +134,13 @@ async fn await_start(nodes: &mut Nodes<'_>) -> Result<(), String> {
         // A node that has left the cluster exits at once.
         for node in nodes.all.iter_mut().filter(|node| !node.config.this_node().leaves) {
             let name = &node.config.this_node().name;
-            for news in node.look() {
-                match news {
-                    News::Event(event) if event.severity == "error" => _ = print(&format!("{name}: {}", event.text)),
-                    News::Event(_) => {}
-                    News::Exited(exit, log) => return Err(format!("{name} did not start ({exit}):\n{log}")),
+            for update in node.look() {
+                match update {
+                    NodeUpdate::Event(event) if event.severity == "error" => {
+                        _ = print(&format!("{name}: {}", event.text))
+                    }
+                    NodeUpdate::Event(_) => {}
+                    NodeUpdate::Exited(exit, log) => return Err(format!("{name} did not start ({exit}):\n{log}")),
                 }
             }
             match &node.status {

@@ -23,7 +23,7 @@ use super::{Exit, SourceArgs};
 /// How long the command waits for the disk of `state_dir`.
 const DISK_LIMIT: Duration = Duration::from_secs(5);
 /// The same for a read that only improves a message, and delays a change.
-const GLANCE_LIMIT: Duration = Duration::from_secs(1);
+const OPTIONAL_READ_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) struct LocalNode {
     pub name: String,
@@ -86,7 +86,7 @@ impl LocalNode {
             switches.expire(&now());
             Some(switches.node_actions().to_vec())
         });
-        work.wait(Deadline::after(GLANCE_LIMIT)).flatten()
+        work.wait(Deadline::after(OPTIONAL_READ_LIMIT)).flatten()
     }
 
     pub(super) fn change(&self, change: &SwitchChange) -> Result<WatchdogReport, NodeError> {

@@ -189,7 +189,7 @@ pub(crate) fn presences(config: Config, limit: Duration) -> Result<LastPresences
     }
     let read = async move || {
         let store = Store::of(&config);
-        let online = store.glance(&[], REQUEST_TIMEOUT).await.presences;
+        let online = store.stale_read(&[], REQUEST_TIMEOUT).await.presences;
         store.close_quickly().await;
         online.map_err(|error| error.to_string())
     };

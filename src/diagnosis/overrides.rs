@@ -81,7 +81,7 @@ pub(crate) async fn read(running: &Config, files: &Config, limit: Duration) -> O
 /// The release of each broker. Kafka does not tell it, so a node that publishes none counts as having that of this one.
 pub(crate) async fn releases(config: &Config, limit: Duration) -> BTreeMap<BrokerId, String> {
     let store = Store::of(config);
-    let online = store.glance(&[], limit).await.presences.map(|it| it.parsed()).unwrap_or_default();
+    let online = store.stale_read(&[], limit).await.presences.map(|it| it.parsed()).unwrap_or_default();
     store.close_quickly().await;
     let own = config.clone();
     let installed = spawn_blocking(move || facts(&own, &HostRoot::machine()).ok()?.kafka.kafka).await.ok().flatten();

@@ -46,7 +46,7 @@ pub(super) fn remade(plan: &Plan, config: Config, facts: HostFacts) -> Plan {
 }
 
 /// What the journal says about a start with the `renewed` plan; `None` if Java and the jars are the planned ones.
-pub(crate) fn news(planned: &Plan, renewed: &Plan, role: Role) -> Option<String> {
+pub(crate) fn describe_change(planned: &Plan, renewed: &Plan, role: Role) -> Option<String> {
     let [old, new] = [planned, renewed].map(|Plan { facts, .. }| {
         let java = format!("Java {} in {}", facts.java.version, facts.java.home.display());
         [java, Jars::of(&facts.kafka, role).to_string()]

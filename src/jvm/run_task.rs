@@ -162,7 +162,7 @@ impl RunTask {
     async fn renew_plan(&mut self) {
         let (plan, role) = (Arc::clone(&self.plan), self.role);
         let Ok(Ok(renewed)) = spawn_blocking(move || renewal::renewed(&plan, role)).await else { return };
-        if let Some(text) = renewal::news(&self.plan, &renewed, role) {
+        if let Some(text) = renewal::describe_change(&self.plan, &renewed, role) {
             self.journal.say(Priority::Info, text);
         }
         if let Some(spec) = renewed.service(role).cloned() {

@@ -95,9 +95,9 @@ async fn ask_others(
     while answers.iter().zip(&obstacles).any(|pair| matches!(pair, (None, None))) && !deadline.is_over() {
         sleep(pause.min(deadline.left())).await;
         pause += pause / 2;
-        let glance = store.glance(&paths, REQUEST_TIMEOUT).await;
+        let stale_read = store.stale_read(&paths, REQUEST_TIMEOUT).await;
         for (answer, path) in answers.iter_mut().zip(&paths).filter(|(answer, _)| answer.is_none()) {
-            let read = glance.parsed(path, |text| json::parse::<Answer>(text, "the answer"));
+            let read = stale_read.parsed(path, |text| json::parse::<Answer>(text, "the answer"));
             *answer = read.ok().filter(|it| it.number >= number);
         }
     }

@@ -286,7 +286,7 @@ impl EventLoop {
 
     /// Reports the last losses, and closes the ZooKeeper session.
     pub(super) async fn close(mut self) {
-        self.reporter.announce_news();
+        self.reporter.announce_pending();
         if let Some(writer) = self.writer {
             writer.close();
         }
@@ -369,7 +369,7 @@ impl EventLoop {
         self.refresh_voters();
         self.add_to_last_hour();
         self.pass(Input::Tick);
-        self.reporter.announce_news();
+        self.reporter.announce_pending();
         self.reporter.update_troubles(self.children.troubles());
     }
 

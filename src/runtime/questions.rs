@@ -1,6 +1,6 @@
 //! Lets this node answer a question of `apply` or `upgrade` as soon as it is asked, and learn of its turn in long work at
-//! once. If the news is lost, the regular read of the shared documents finds it some seconds later. It also passes on
-//! `inquiries`.
+//! once. If the notification is lost, the regular read of the shared documents finds it some seconds later. It also
+//! passes on `inquiries`.
 //!
 //! Effects: a task that listens to the store, and a timer for each question.
 

@@ -170,7 +170,7 @@ impl Reporter {
     }
 
     /// Logs the losses and the deeds of other threads since the last call, and stores them for `status` and the history.
-    pub fn announce_news(&mut self) {
+    pub fn announce_pending(&mut self) {
         deeds::take().iter().for_each(|notice| self.announce(notice, Vec::new()));
         for (kind, partitions) in self.losses.take() {
             self.announce_loss(kind, &partitions, None);

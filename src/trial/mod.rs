@@ -28,7 +28,7 @@ use crate::machine::sockets;
 use crate::security::cluster_key;
 use crate::setup::{random_id, reason};
 
-pub(crate) use nodes::{News, Nodes, become_node, log_file};
+pub(crate) use nodes::{NodeUpdate, Nodes, become_node, log_file};
 pub(crate) use release::Release;
 
 const DEFAULT_PORT: u16 = 9092;

@@ -55,7 +55,7 @@ pub(crate) struct Node<'a> {
 }
 
 /// What has happened on a node.
-pub(crate) enum News {
+pub(crate) enum NodeUpdate {
     Event(EventReport),
     /// The supervisor has exited, after these lines in its log.
     Exited(ExitStatus, String),
@@ -95,18 +95,18 @@ impl<'a> Nodes<'a> {
 
 impl Node<'_> {
     /// Queries the supervisor, and returns what is new.
-    pub(crate) fn look(&mut self) -> Vec<News> {
-        let mut news = Vec::new();
+    pub(crate) fn look(&mut self) -> Vec<NodeUpdate> {
+        let mut updates = Vec::new();
         self.status = ask::status(&self.config.paths.runtime_dir).ok();
         if let Some(status) = &self.status {
-            news.extend(status.events.iter().filter(|it| !self.events.contains(it)).cloned().map(News::Event));
+            updates.extend(status.events.iter().filter(|it| !self.events.contains(it)).cloned().map(NodeUpdate::Event));
             self.events.clone_from(&status.events);
         }
         if let Some(Ok(Some(exit))) = self.child.as_mut().map(Child::try_wait) {
             self.child = None;
-            news.push(News::Exited(exit, self.end_of_log().unwrap_or_default()));
+            updates.push(NodeUpdate::Exited(exit, self.end_of_log().unwrap_or_default()));
         }
-        news
+        updates
     }
 
     pub(crate) fn runs(&self) -> bool {

@@ -59,12 +59,12 @@ impl Partition {
         let end = End { segment: last.first_offset, inode: file.ino(), length: file.len(), modified, is_settled };
         let before = synced.as_ref().map(|it| it.end);
         let open = synced.and_then(|it| it.open);
-        let has_news = match before {
+        let has_changed = match before {
             Some(before) => before != end || !before.is_settled,
             None if segments.len() == 1 && end.length == 0 => return Ok((None, Unsynced::default())),
             None => end.modified.elapsed().unwrap_or_default() < OLD,
         };
-        if !has_news {
+        if !has_changed {
             return Ok((Some(Partition { end, open }), Unsynced::default()));
         }
         let same_segment = before.filter(|it| (it.segment, it.inode) == (end.segment, end.inode));

@@ -293,8 +293,8 @@ impl Observer {
 
     fn note_death(&mut self, role: Role) {
         let Some(current) = &mut self.service_mut(role).current else { return };
-        let is_news = !std::mem::replace(&mut current.died, true);
-        self.epoch_is_open |= is_news && self.has_controller(role);
+        let is_first_report = !std::mem::replace(&mut current.died, true);
+        self.epoch_is_open |= is_first_report && self.has_controller(role);
     }
 
     pub fn run(&self, role: Role) -> Option<&ObservedRun> {

@@ -380,7 +380,7 @@ impl Status {
 
     /// Returns `true` if the status line differs from an earlier one in more than its numbers. A time that only
     /// advances is no change.
-    pub fn is_news(&self, earlier: Option<&Self>) -> bool {
+    pub fn differs_from(&self, earlier: Option<&Self>) -> bool {
         earlier.is_none_or(|earlier| !without_numbers(earlier.line()).eq(without_numbers(self.line())))
     }
 }
@@ -524,11 +524,11 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_passes_is_no_news_and_another_name_is() {
+    fn a_time_that_passes_is_no_change_and_another_name_is() {
         let earlier = saying("controlled shutdown (59 s so far)");
-        assert!(earlier.is_news(None));
-        assert!(!saying("controlled shutdown (1m 2s so far)").is_news(Some(&earlier)));
-        assert!(saying("no answer from kafkanode2").is_news(Some(&saying("no answer from kafkanode3"))));
+        assert!(earlier.differs_from(None));
+        assert!(!saying("controlled shutdown (1m 2s so far)").differs_from(Some(&earlier)));
+        assert!(saying("no answer from kafkanode2").differs_from(Some(&saying("no answer from kafkanode3"))));
     }
 
     #[test]

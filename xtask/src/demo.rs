@@ -163,7 +163,7 @@ fn serve(task: &Task, binary: &Path, cluster: &mut Cluster, begun: Instant) -> R
         for n in 0..cluster.nodes.len() {
             let earlier = cluster.nodes[n].seen.clone();
             let seen = cluster.status(n)?;
-            if let Some(seen) = seen.as_ref().filter(|seen| seen.is_news(earlier.as_ref())) {
+            if let Some(seen) = seen.as_ref().filter(|seen| seen.differs_from(earlier.as_ref())) {
                 task.print(format!("{}: {}", cluster.nodes[n].name, seen.line()));
             }
             ready &= seen.is_some_and(|seen| seen.ready());

@@ -68,12 +68,12 @@ impl NodeView {
             text: shortened(&waiting.reason),
             remedy: shortened(self.next_step(waiting)),
         };
-        self.waiting_for.iter().filter(|it| is_news_to_others(&it.reason)).map(publish).collect()
+        self.waiting_for.iter().filter(|it| is_unknown_to_others(&it.reason)).map(publish).collect()
     }
 }
 
 /// The other nodes read the shared documents themselves, and some facts have a field of their own.
-fn is_news_to_others(reason: &WaitReason) -> bool {
+fn is_unknown_to_others(reason: &WaitReason) -> bool {
     !matches!(
         reason,
         WaitReason::LockHeld { .. }

@@ -99,14 +99,14 @@ impl Node {
     pub(super) fn note_sample(&mut self, now: Moment, sample: Sample) {
         let at = sample.at;
         let findings = self.resources.watch.add(sample);
-        let has_news = !have_same_codes(self.resources.shortages(now), &findings.shortages);
+        let have_shortages_changed = !have_same_codes(self.resources.shortages(now), &findings.shortages);
         self.resources.is_next_due = findings.next.looks;
         self.resources.last = Some((at, findings));
         if let Some(disk) = self.slow_disk(now) {
             self.supervisor.handle_event(now, Event::SlowDisk(disk));
         }
-        if has_news {
-            self.spread_news(now);
+        if have_shortages_changed {
+            self.publish_change(now);
         }
     }
 

@@ -124,7 +124,7 @@ impl Node {
         let findings = &self.space.findings;
         let has_new_room = before.rooms_made != findings.rooms_made;
         if has_new_room || before.brake != findings.brake || !have_same_codes(&before.shortages, &findings.shortages) {
-            self.spread_news(now);
+            self.publish_change(now);
         }
         if has_new_room {
             self.supervisor.room_was_made(now);

@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// Whether the status line may say something else about the other brokers or the partitions than at the last call.
-    pub(super) fn has_news_of_cluster(&mut self) -> bool {
+    pub(super) fn has_cluster_changed(&mut self) -> bool {
         let counts = self.supervisor.partitions().unwrap_or_default();
         let faults = [counts.under_replicated, counts.under_min_isr.unwrap_or(0), counts.offline];
         let shown = (self.supervisor.brokers().len(), faults.map(|count| count > 0));

@@ -253,7 +253,7 @@ impl Node {
                 self.refresh_watches(now.moment);
             }
         }
-        self.has_changed |= self.has_news_of_cluster();
+        self.has_changed |= self.has_cluster_changed();
         if std::mem::take(&mut self.has_changed) {
             self.follow_write_back(now.moment);
             self.outputs.push_back(Output::ShowStatus);
@@ -274,7 +274,7 @@ impl Node {
     }
 
     /// The shortages or the brake have changed, so people and the other nodes should know at once.
-    pub(super) fn spread_news(&mut self, now: Moment) {
+    pub(super) fn publish_change(&mut self, now: Moment) {
         self.remind_of_shortages(now);
         self.supervisor.read_documents(now);
         self.has_changed = true;

@@ -55,7 +55,7 @@ impl WriteBack {
     }
 
     /// A line for the journal, if the write-back begins or ceases to give way.
-    fn news(&mut self, now: Moment) -> Option<Output> {
+    fn obstacle_line(&mut self, now: Moment) -> Option<Output> {
         let Some(Mode::Every(period)) = self.mode else { return None };
         let obstacle = self.risk.obstacle(now, period);
         if obstacle == self.obstacle {
@@ -105,6 +105,6 @@ impl Node {
             Some(_) | None => None,
         };
         self.outputs.extend(write_back.order(now, period, log_dirs));
-        self.outputs.extend(write_back.news(now));
+        self.outputs.extend(write_back.obstacle_line(now));
     }
 }

@@ -16,7 +16,7 @@ use crate::workflow::consent::{self, Consent};
 use super::election::Case;
 use super::offsets::{Comparison, Expected, compare};
 use super::quorum::{Beginning, Refusal, Verdict, contradicts_loss, may_be_electing};
-use super::site::{Elections, Look, News, NotKept, Operator, Question, Setback, Site};
+use super::site::{Elections, Look, NotKept, Operator, OperatorMessage, Question, Setback, Site};
 use super::waits::{ELECTION_LIMIT, gets_quorum, has_quorum, repeat};
 
 /// For the start of the member that has the new metadata.
@@ -144,7 +144,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
             }
             Next::Partitions => Ok(()),
             Next::Start if self.is_dry_run() => {
-                self.operator.tell(News::OnlyStart);
+                self.operator.tell(OperatorMessage::OnlyStart);
                 Err(Stop::Shown)
             }
             Next::Start => self.start_member(Vec::new()).await,
@@ -155,14 +155,14 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
     async fn continue_with_quorum(&mut self) -> Step<S> {
         // Before Kafka 3.7, a leader without a majority never resigns.
         if self.site.require_followers().await.is_err() {
-            self.operator.tell(News::AwaitsFollowers);
+            self.operator.tell(OperatorMessage::AwaitsFollowers);
             let look = async |site: &mut S| site.require_followers().await;
             let followed = repeat(self.site, ELECTION_LIMIT, look, Result::is_ok).await;
             followed.map_err(|why| Stop::Unchanged(why.to_string()))?;
             self.reconsider_loss(false).await;
         }
         if self.command.has_backups {
-            self.operator.tell(News::BackupsUnused);
+            self.operator.tell(OperatorMessage::BackupsUnused);
         }
         // An interrupted command continues here, perhaps while the broker still starts.
         if !self.is_dry_run() && self.site.has_shrunk().await {
@@ -177,7 +177,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
         repeat(self.site, ELECTION_LIMIT, async |site: &mut S| site.has_current_broker().await, |has| *has).await;
         let nodes = self.site.nodes(&self.report.lost.nodes).await;
         if was_seen_alive || contradicts_loss(self.command.quorum, &self.command.this, &nodes) {
-            self.operator.tell(News::LossTakenBack);
+            self.operator.tell(OperatorMessage::LossTakenBack);
             self.report.lost = Lost::default();
         }
     }
@@ -201,7 +201,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
             return Ok(Next::Partitions);
         }
         if may_be_electing(&look.nodes) {
-            self.operator.tell(News::AwaitsElection);
+            self.operator.tell(OperatorMessage::AwaitsElection);
             if gets_quorum(self.site, ELECTION_LIMIT).await {
                 return Ok(Next::Elected { is_loss_doubtful });
             }
@@ -211,10 +211,10 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
 
     async fn order(&mut self, shown: &Look<S::Sources>, beginning: &Beginning) -> Step<S> {
         let draft = self.site.draft(shown, beginning).map_err(Stop::Unchanged)?;
-        self.operator.tell(News::QuorumPlan(shown, beginning, &draft));
+        self.operator.tell(OperatorMessage::QuorumPlan(shown, beginning, &draft));
         let is_rebuild = beginning.seed.is_none();
         self.require_consent(if is_rebuild { Question::Rebuild } else { Question::UseCopy })?;
-        self.operator.tell(News::Proves);
+        self.operator.tell(OperatorMessage::Proves);
         let seed = self.site.prepare(shown, &draft).map_err(Stop::Unchanged)?;
         // A node may have returned while the question was open.
         let now = self.site.look(&self.report.lost.nodes).await.map_err(Stop::Unchanged)?;
@@ -229,7 +229,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
     /// Without the nodes that it `awaits`, the member elects no leader.
     async fn start_member(&mut self, awaits: Vec<NodeName>) -> Step<S> {
         self.site.start_supervisor().map_err(Stop::Late)?;
-        self.operator.tell(News::AwaitsQuorum);
+        self.operator.tell(OperatorMessage::AwaitsQuorum);
         self.site.await_installation().await.map_err(|setback| match setback {
             Setback::Dropped(why) => Stop::Unchanged(format!("kafka-node has dropped the order: {why}")),
             Setback::Late(why) => Stop::Late(why),
@@ -244,17 +244,20 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
     }
 
     async fn await_brokers(&mut self) -> Step<S> {
-        self.operator.tell(News::AwaitsBrokers);
+        self.operator.tell(OperatorMessage::AwaitsBrokers);
         // All brokers were stopped for a rebuild.
         let all_but = self.report.is_rebuilt.then_some(self.report.lost.nodes.as_slice());
-        self.site.await_brokers(all_but, |text| self.operator.tell(News::Delay(text))).await.map_err(Stop::Late)?;
+        self.site
+            .await_brokers(all_but, |text| self.operator.tell(OperatorMessage::Delay(text)))
+            .await
+            .map_err(Stop::Late)?;
         self.report.is_back = true;
         Ok(())
     }
 
     async fn bring_back_partitions(&mut self) -> Step<S> {
         self.report.cases = self.site.cases(&self.report.lost.brokers).await.map_err(Stop::Unavailable)?;
-        self.operator.tell(News::ElectionPlan(&self.report.cases, &self.report.lost.brokers));
+        self.operator.tell(OperatorMessage::ElectionPlan(&self.report.cases, &self.report.lost.brokers));
         if !self.is_dry_run() {
             self.elect().await?;
             // This precedes the lowering, because new records would hide missing ones.
@@ -299,7 +302,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
         }
         let mut truncation = Ok(());
         if !without_room.is_empty() {
-            self.operator.tell(News::TruncationPlan(&without_room));
+            self.operator.tell(OperatorMessage::TruncationPlan(&without_room));
             truncation = self.require_consent(Question::Truncate(without_room.len()));
             if truncation.is_ok() {
                 due.append(&mut without_room);
@@ -311,7 +314,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
             Ok(leaders) => elections.leaders = leaders,
             Err(error) => elections.errors.push(format!("cannot read the new leaders: {error}")),
         }
-        self.operator.tell(News::Elected(&self.report.cases, &elections));
+        self.operator.tell(OperatorMessage::Elected(&self.report.cases, &elections));
         self.report.elections = Some(elections);
         truncation
     }
@@ -358,7 +361,7 @@ impl<S: Site, O: Operator<S>> Run<'_, S, O> {
             return Ok(());
         }
         let topics = self.site.short_topics().await.map_err(Stop::Unavailable)?;
-        self.operator.tell(News::LoweringPlan(&topics));
+        self.operator.tell(OperatorMessage::LoweringPlan(&topics));
         if topics.is_empty() || self.is_dry_run() {
             return Ok(());
         }

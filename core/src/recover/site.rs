@@ -107,12 +107,12 @@ pub enum NotKept {
 }
 
 pub trait Operator<S: Site> {
-    fn tell(&mut self, news: News<'_, S>);
+    fn tell(&mut self, message: OperatorMessage<'_, S>);
     /// The question is about the last plan that was told. The answer can take any time.
     fn agrees(&mut self, question: Question) -> bool;
 }
 
-pub enum News<'a, S: Site> {
+pub enum OperatorMessage<'a, S: Site> {
     AwaitsElection,
     AwaitsFollowers,
     /// A node of `--lost` is alive, so none is given up.

@@ -34,7 +34,7 @@ pub(super) struct ClusterSync {
     /// Publishes this node's presence and reads the shared documents.
     pub(super) exchange: PollTimer,
     /// The documents have changed while a read was under way, which may have missed that.
-    has_news: bool,
+    has_missed_change: bool,
     /// The presence that this node published last.
     published: Option<Presence>,
     /// The shared documents as last read.
@@ -106,7 +106,7 @@ impl Supervisor {
 
     /// Reads the shared documents now, because they have changed.
     pub fn read_documents(&mut self, now: Moment) {
-        self.cluster.has_news |= self.cluster.exchange.sent_at().is_some();
+        self.cluster.has_missed_change |= self.cluster.exchange.sent_at().is_some();
         self.cluster.exchange.bring_forward(now);
     }
 
@@ -198,7 +198,7 @@ impl Supervisor {
             self.follow_stopped_nodes(now);
             return;
         };
-        if std::mem::take(&mut self.cluster.has_news) {
+        if std::mem::take(&mut self.cluster.has_missed_change) {
             self.cluster.exchange.bring_forward(now);
         }
         self.follow_order(now, &shared);

@@ -12,7 +12,7 @@ use kafka_node_core::recover::election::{Case, Choice, Fork, Leaderless, Survivo
 use kafka_node_core::recover::offsets::Expected;
 use kafka_node_core::recover::procedure::{Command, Lost, run};
 use kafka_node_core::recover::quorum::{Beginning, NodeFacts, Refusal};
-use kafka_node_core::recover::site::{Look, Members, News, NotKept, Operator, Question, Setback, Site};
+use kafka_node_core::recover::site::{Look, Members, NotKept, Operator, OperatorMessage, Question, Setback, Site};
 use kafka_node_core::start_guard::copies::LogEnd;
 use kafka_node_core::workflow::consent::{Consent, Terminal};
 
@@ -75,7 +75,7 @@ fn recover(consent: Consent, answers: usize, cases: Vec<Case>) -> Vec<String> {
 struct Agrees(usize);
 
 impl Operator<Partitions> for Agrees {
-    fn tell(&mut self, _: News<'_, Partitions>) {}
+    fn tell(&mut self, _: OperatorMessage<'_, Partitions>) {}
 
     fn agrees(&mut self, _: Question) -> bool {
         self.0.checked_sub(1).inspect(|left| self.0 = *left).is_some()

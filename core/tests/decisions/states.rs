@@ -489,7 +489,7 @@ impl Driver {
             Action::Probe(Probe::SharedState { ask, presence }) => Some((*ask, presence.clone())),
             _ => None,
         });
-        asked.expect("it exchanges news with the other nodes")
+        asked.expect("it exchanges documents with the other nodes")
     }
 
     fn says(&self, words: &str) -> bool {

@@ -94,7 +94,7 @@ impl Screen {
     pub(in crate::cli) fn show(&mut self, work: WorkProgress) {
         match &mut self.events {
             _ if self.is_silent => {}
-            Some(events) => events.news(&work, self.begun.elapsed()).iter().for_each(|line| log(line)),
+            Some(events) => events.new_lines(&work, self.begun.elapsed()).iter().for_each(|line| log(line)),
             None => write(&table::redraw(Some(&work), None, size())),
         }
         (self.work, self.error) = (Some(work), None);
@@ -103,7 +103,7 @@ impl Screen {
     /// Usually the server that stores the plan is just being restarted.
     pub(in crate::cli) fn show_error(&mut self, error: &StoreError) {
         let error = format!("cannot read the progress, retrying: {error}");
-        match self.events.as_mut().map(|events| events.is_news(&error, self.begun.elapsed())) {
+        match self.events.as_mut().map(|events| events.needs_line(&error, self.begun.elapsed())) {
             Some(true) if !self.is_silent => log(&error),
             Some(_) => {}
             None => write(&table::redraw(self.work.as_ref(), Some(&error), size())),

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::model::Priority;
 use crate::recover::held_topics::some_of;
 use crate::recover::real_site::{RealSite, Source};
-use crate::recover::site::{News, Operator, Question};
+use crate::recover::site::{Operator, OperatorMessage, Question};
 use crate::workflow::consent::Consent;
 
 use super::partitions::{self, counted};
@@ -27,28 +27,30 @@ pub(super) struct Terminal<'a> {
 }
 
 impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
-    fn tell(&mut self, news: News<'_, RealSite<'a>>) {
+    fn tell(&mut self, message: OperatorMessage<'_, RealSite<'a>>) {
         let config = self.config;
         let show = |text: &str| {
             if !self.args.json {
                 print(text);
             }
         };
-        match news {
-            News::AwaitsElection => show("another quorum member runs, but no leader responds; waiting for an election"),
-            News::AwaitsFollowers => show("no controller leads a majority; waiting for the others"),
-            News::LossTakenBack => print_remark(
+        match message {
+            OperatorMessage::AwaitsElection => {
+                show("another quorum member runs, but no leader responds; waiting for an election")
+            }
+            OperatorMessage::AwaitsFollowers => show("no controller leads a majority; waiting for the others"),
+            OperatorMessage::LossTakenBack => print_remark(
                 Priority::Warning,
                 "there is a quorum now, and a node that --lost names is alive, so --lost is not used. See kafka-node \
                  status before you repeat the command, which then gives up that node",
             ),
-            News::BackupsUnused => print_remark(
+            OperatorMessage::BackupsUnused => print_remark(
                 Priority::Warning,
                 "there is a quorum, so --from is not used. If its metadata is older or wrong, stop kafka-node on all \
                  nodes first",
             ),
-            News::OnlyStart => show("the quorum member of this node only has to start"),
-            News::QuorumPlan(situation, beginning, new) => match &new.source {
+            OperatorMessage::OnlyStart => show("the quorum member of this node only has to start"),
+            OperatorMessage::QuorumPlan(situation, beginning, new) => match &new.source {
                 Source::Copy((node, _)) => {
                     self.quorum = plan::json_of(situation, beginning, None);
                     show(&plan::of_copy(config, situation, node, beginning.is_dynamic));
@@ -58,17 +60,19 @@ impl<'a> Operator<RealSite<'a>> for Terminal<'a> {
                     show(&plan::of_disks(config, situation, draft, beginning.is_dynamic, self.args.details));
                 }
             },
-            News::Proves => show("checking that the installed release can read the new metadata"),
-            News::AwaitsQuorum => show("waiting for the quorum"),
-            News::AwaitsBrokers => show("the quorum is back; waiting for the brokers"),
-            News::Delay(text) => show(text),
-            News::ElectionPlan(cases, lost) => show(&partitions::describe(config, cases, lost, self.args.details)),
-            News::TruncationPlan(cases) => show(&partitions::without_room(config, cases, self.args.details)),
-            News::Elected(cases, elections) => {
+            OperatorMessage::Proves => show("checking that the installed release can read the new metadata"),
+            OperatorMessage::AwaitsQuorum => show("waiting for the quorum"),
+            OperatorMessage::AwaitsBrokers => show("the quorum is back; waiting for the brokers"),
+            OperatorMessage::Delay(text) => show(text),
+            OperatorMessage::ElectionPlan(cases, lost) => {
+                show(&partitions::describe(config, cases, lost, self.args.details))
+            }
+            OperatorMessage::TruncationPlan(cases) => show(&partitions::without_room(config, cases, self.args.details)),
+            OperatorMessage::Elected(cases, elections) => {
                 show(&partitions::summary(config, cases, elections));
                 elections.errors.iter().for_each(|error| print_error(error));
             }
-            News::LoweringPlan(topics) => match some_of(topics.iter().map(String::as_str).collect()) {
+            OperatorMessage::LoweringPlan(topics) => match some_of(topics.iter().map(String::as_str).collect()) {
                 None => show("no partition with a leader is below min.insync.replicas"),
                 Some(topics) => show(&format!(
                     "\nBelow min.insync.replicas: {topics}.\nWith a lower value producers continue, but one more \

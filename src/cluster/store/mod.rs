@@ -9,7 +9,7 @@
 //! - `announce`: publish this node's state (its "presence"), and read the documents that a supervisor follows.
 //! - `registered`: read which supervisors and brokers are online.
 //!
-//! `glance` reads without a write, and without waiting for a slow broker.
+//! `stale_read` reads without a write, and without waiting for a slow broker.
 //!
 //! A document that gives orders needs a signature. `signer` adds it to each write and examines each read, and
 //! `admission` says what counts without one.
@@ -26,11 +26,11 @@ mod admission;
 mod adoption;
 pub(crate) mod challenge;
 mod exchange;
-pub(crate) mod glance;
 pub(crate) mod handover;
-mod news;
+mod notifications;
 pub mod repair;
 pub(crate) mod signer;
+pub(crate) mod stale_read;
 pub(crate) mod stop_order;
 pub(crate) mod topic;
 pub(crate) mod watchdog;

@@ -37,8 +37,8 @@ use crate::machine::deadline::{Deadline, poll};
 use crate::model::{ActionMode, Presence};
 
 use super::claims::{Claimed, Claims};
-use super::glance::Glance;
 use super::origin::signed_nonce;
+use super::stale_read::StaleRead;
 use super::tail::Fold;
 pub(crate) use super::topic_settings::TOPIC;
 use super::topic_settings::{PRESENCE_TOPIC, wanted_replicas};
@@ -251,12 +251,12 @@ impl Topic {
     }
 
     /// A topic that does not exist has no documents. The nodes may run all the same.
-    pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
+    pub(super) async fn stale_read(&self, paths: &[&'static str], limit: Duration) -> Result<StaleRead, StoreError> {
         let leaders = self.route.replicas(Deadline::after(limit)).await?;
         if !has_topic(&leaders)? {
             let brokers = wanted_replicas(&self.route.config);
             let reason = format!("the topic {TOPIC} does not exist yet; it is created when {brokers} brokers run");
-            return Ok(Glance {
+            return Ok(StaleRead {
                 brokers: Vec::new(),
                 presences: Err(StoreError::Failed(reason)),
                 documents: Ok(BTreeMap::new()),
@@ -267,11 +267,11 @@ impl Topic {
             if paths.is_empty() {
                 return Ok(BTreeMap::new());
             }
-            let claims = Claims::of_all(&self.documents.glance(&leaders).await?);
+            let claims = Claims::of_all(&self.documents.stale_read(&leaders).await?);
             Ok(paths.iter().map(|path| (*path, document(&claims, path, leaders.cluster()))).collect())
         };
-        let (presences, documents) = tokio::join!(self.online.glance(&leaders), documents);
-        Ok(Glance { brokers: Vec::new(), presences, documents, lacks_topic: false })
+        let (presences, documents) = tokio::join!(self.online.stale_read(&leaders), documents);
+        Ok(StaleRead { brokers: Vec::new(), presences, documents, lacks_topic: false })
     }
 
     pub(crate) async fn maintain(&self, mode: ActionMode, limit: Duration) {

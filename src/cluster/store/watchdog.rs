@@ -16,7 +16,7 @@ use crate::cluster::documents::json::{self, ParseError};
 use crate::machine::background::{Boxed, unboxed};
 use crate::model::{ActionOff, OffScope, SwitchChange, Switches, WatchdogOff};
 
-use super::glance::Glance;
+use super::stale_read::StaleRead;
 use super::{Document, Store, StoreError};
 
 /// "On" is a document too, not an empty text: while a migration moves the documents, ZooKeeper still accepts deletions.
@@ -86,7 +86,7 @@ impl Store {
     }
 }
 
-impl Glance {
+impl StaleRead {
     /// The actions that only report on all nodes now. The document must be one of those that were read.
     pub(crate) fn actions_off(&self) -> Vec<ActionOff> {
         let mut all = self.document(WATCHDOG).map(|it| actions_off(&it.text)).unwrap_or_default();

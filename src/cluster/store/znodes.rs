@@ -37,9 +37,9 @@ use crate::cluster::documents::signature::{Place, Signature};
 use crate::machine::clock::unix_millis;
 use crate::model::{BrokerId, NodeName, Presence};
 
-use super::glance::Glance;
 use super::handover::has_moved;
 use super::last_known::LastPresences;
+use super::stale_read::StaleRead;
 use super::{CLUSTER_STOP, Document, FollowedDocuments, Registered, StoreError, TOKEN};
 
 /// How often a change is tried, each time with a new read, if other nodes change the same znode at the same time.
@@ -155,8 +155,8 @@ impl ZooKeeperSession {
         registered.await
     }
 
-    pub(super) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Result<Glance, StoreError> {
-        let glance = self.ask_with(limit, |client| async move {
+    pub(super) async fn stale_read(&self, paths: &[&'static str], limit: Duration) -> Result<StaleRead, StoreError> {
+        let stale_read = self.ask_with(limit, |client| async move {
             // All requests are sent at once.
             let synced = client.sync(IDS);
             let names = client.list_children(IDS);
@@ -168,14 +168,14 @@ impl ZooKeeperSession {
                 documents.insert(path, znode.await?.into());
             }
             let presences = LastPresences { nodes: online_nodes(&client, Clock::Own).await?, silence: None };
-            Ok(Glance {
+            Ok(StaleRead {
                 brokers: broker_ids(names.await)?,
                 presences: Ok(presences),
                 documents: Ok(documents),
                 lacks_topic: false,
             })
         });
-        glance.await
+        stale_read.await
     }
 
     /// Runs `attempt` within `limit`. It reads the znode at `path` and writes on the version that it read. If another

@@ -100,7 +100,7 @@ async fn add_reassignments(cluster: &Cluster<'_>, store: &Store, lags: &mut [Lag
     if targets.is_empty() {
         return Some(());
     }
-    let doc = store.glance(&[ApplyDoc::PATH], cluster.limit()).await.parsed(ApplyDoc::PATH, ApplyDoc::parse);
+    let doc = store.stale_read(&[ApplyDoc::PATH], cluster.limit()).await.parsed(ApplyDoc::PATH, ApplyDoc::parse);
     let is_applying = doc.map_or(true, |doc| doc.change.is_some_and(|change| change.is_active(None)));
     for lag in lags.iter_mut().filter(|lag| targets.get(&lag.of).is_some_and(|it| it.contains(&lag.broker))) {
         lag.reassignment = Some(if is_applying { Reassignment::OfApply } else { Reassignment::OfOperator });

@@ -141,7 +141,7 @@ async fn presences(config: &Config, supervision: Supervision) -> Result<Vec<Onli
     let store = Store::of(config);
     let online = match supervision {
         Supervision::KafkaNode => store.last_presences(LIMIT * 2).await,
-        Supervision::Plain => store.glance(&[], LIMIT * 2).await.before_takeover().presences.map(|it| it.parsed()),
+        Supervision::Plain => store.stale_read(&[], LIMIT * 2).await.before_takeover().presences.map(|it| it.parsed()),
     };
     let _ = timeout(LIMIT / 3, store.close()).await;
     online.map_err(|error| error.to_string())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{State, Step, WorkProgress, span};
 
 /// What a step waits for gets a line once it has lasted this long. A node passes through several states in each
-/// restart, and those are no news.
+/// restart, and those need no line.
 const LASTING: Duration = Duration::from_secs(20);
 
 /// What has been printed so far.
@@ -36,7 +36,7 @@ struct Waits {
 
 impl Events {
     /// The lines for what has happened since the last call. `now` is any clock that does not jump.
-    pub fn news(&mut self, work: &WorkProgress, now: Duration) -> Vec<String> {
+    pub fn new_lines(&mut self, work: &WorkProgress, now: Duration) -> Vec<String> {
         self.outage = Waits::default();
         let mut lines = Vec::new();
         let before = self.status.replace(work.status.clone());
@@ -47,14 +47,14 @@ impl Events {
         for (index, step) in work.steps.iter().enumerate() {
             // The only step of a work has the state of that work.
             let is_shown = work.steps.len() > 1 || !step.detail.is_empty();
-            let own = self.steps.entry((index, String::new())).or_default().news(step, now).filter(|_| is_shown);
-            lines.extend(own.map(|news| format!("{}: {news}", work.numbered(index, step))));
+            let own = self.steps.entry((index, String::new())).or_default().new_line(step, now).filter(|_| is_shown);
+            lines.extend(own.map(|line| format!("{}: {line}", work.numbered(index, step))));
             let indent = if work.steps.len() > 1 { "  " } else { "" };
             for node in &step.nodes {
-                let news = self.steps.entry((index, node.name.clone())).or_default().news(node, now);
+                let line = self.steps.entry((index, node.name.clone())).or_default().new_line(node, now);
                 let took = node.seconds.filter(|_| node.state == State::Done);
                 let took = took.map_or_else(String::new, |seconds| format!(" in {}", span(Some(seconds))));
-                lines.extend(news.map(|news| format!("{indent}{}: {news}{took}", node.name)));
+                lines.extend(line.map(|line| format!("{indent}{}: {line}{took}", node.name)));
             }
         }
         if before.is_some_and(|before| before != work.status) {
@@ -68,13 +68,13 @@ impl Events {
     }
 
     /// Whether to print that the progress cannot be read. A short failure is usual while a server restarts.
-    pub fn is_news(&mut self, error: &str, now: Duration) -> bool {
-        self.outage.is_news(error, now, self.status.is_none())
+    pub fn needs_line(&mut self, error: &str, now: Duration) -> bool {
+        self.outage.needs_line(error, now, self.status.is_none())
     }
 }
 
 impl Printed {
-    fn news(&mut self, step: &Step, now: Duration) -> Option<String> {
+    fn new_line(&mut self, step: &Step, now: Duration) -> Option<String> {
         // After a failure the step begins again.
         if self.states.last() == Some(&State::Failed) && step.state != State::Failed {
             *self = Printed::default();
@@ -83,13 +83,13 @@ impl Printed {
         if is_new {
             self.states.push(step.state);
         }
-        let has_news = self.waits.is_news(&step.detail, now, step.state == State::Failed);
+        let has_new_wait = self.waits.needs_line(&step.detail, now, step.state == State::Failed);
         match step.state {
             State::NotStarted => None,
-            state if has_news && state != State::Running && !step.detail.starts_with(state.text()) => {
+            state if has_new_wait && state != State::Running && !step.detail.starts_with(state.text()) => {
                 Some(format!("{}: {}", state.text(), step.detail))
             }
-            _ if has_news => Some(step.detail.clone()),
+            _ if has_new_wait => Some(step.detail.clone()),
             State::Waiting => None,
             state => is_new.then(|| state.text().to_owned()),
         }
@@ -98,7 +98,7 @@ impl Printed {
 
 impl Waits {
     /// Whether `reason` has lasted, or is `urgent`, and has not been printed yet with any numbers.
-    fn is_news(&mut self, reason: &str, now: Duration, urgent: bool) -> bool {
+    fn needs_line(&mut self, reason: &str, now: Duration, urgent: bool) -> bool {
         let is_number = |word: &&str| word.trim_start_matches('(').starts_with(|first: char| first.is_ascii_digit());
         let words: String = reason.split(' ').filter(|word| !is_number(word) && word.len() > 1).collect();
         if words != self.current.0 {

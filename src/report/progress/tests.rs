@@ -171,7 +171,7 @@ fn a_log_has_one_line_for_each_event_of_a_rolling_restart() {
         };
         let status = if second < 20 { "stopping".to_owned() } else { format!("{} replicas are behind", 200 - second) };
         let work = WorkProgress::of_roll(&roll, Some(&online(2, &status)), &at(second));
-        lines.extend(events.news(&work, Duration::from_secs(second)));
+        lines.extend(events.new_lines(&work, Duration::from_secs(second)));
     }
     assert_eq!(
         lines,
@@ -203,7 +203,7 @@ fn a_log_says_once_what_an_upgrade_waits_for() {
             200 => upgrade = upgrade.complete(None, &at(second)),
             _ => {}
         }
-        lines.extend(events.news(&upgrade.progress(None, None, &at(second)), Duration::from_secs(second)));
+        lines.extend(events.new_lines(&upgrade.progress(None, None, &at(second)), Duration::from_secs(second)));
     }
     insta::assert_snapshot!(lines.join("\n"));
 }
@@ -212,10 +212,10 @@ fn a_log_says_once_what_an_upgrade_waits_for() {
 fn a_log_has_an_error_at_once_only_if_it_has_nothing_else() {
     let mut events = Events::default();
     let printed = |events: &mut Events, from: u64| -> Vec<u64> {
-        (from..from + 60).filter(|second| events.is_news("no response", Duration::from_secs(*second))).collect()
+        (from..from + 60).filter(|second| events.needs_line("no response", Duration::from_secs(*second))).collect()
     };
     assert_eq!(printed(&mut events, 0), [0]);
-    events.news(&migration(), Duration::from_secs(60));
+    events.new_lines(&migration(), Duration::from_secs(60));
     assert_eq!(printed(&mut events, 100), [120]);
 }
 

@@ -140,15 +140,15 @@ async fn a_node_learns_its_release_although_zookeeper_has_an_election() {
 
 #[tokio::test]
 async fn a_listener_learns_of_a_new_document_and_of_each_change() {
-    let room = Room::new("news").await;
+    let room = Room::new("listen").await;
     let listening = room.store();
     listening.read::<ApplyDoc>(LIMIT).await.expect("a session");
-    let (sender, mut news) = tokio::sync::watch::channel(ApplyDoc::default());
+    let (sender, mut versions) = tokio::sync::watch::channel(ApplyDoc::default());
     let listener = move |_: &str, text: &[u8]| drop(sender.send(ApplyDoc::parse(text).expect("a document")));
     listening.listen(&[ApplyDoc::PATH], std::sync::Arc::new(listener)).await;
     for node in ["a", "b", "c"] {
         let doc = ApplyDoc { left: vec![node.to_owned()], ..ApplyDoc::default() };
         room.store().edit(LIMIT, |_| Ok(doc.clone())).await.expect("stored");
-        tokio::time::timeout(LIMIT * 6, news.wait_for(|it| *it == doc)).await.expect(node).expect("the listener");
+        tokio::time::timeout(LIMIT * 6, versions.wait_for(|it| *it == doc)).await.expect(node).expect("the listener");
     }
 }

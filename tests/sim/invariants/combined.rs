@@ -10,7 +10,7 @@ use crate::observer::Observer;
 
 /// Within this time a supervisor learns the state of the other controllers: the pause between two polls, the time limit
 /// of both, and a delay of its loop.
-const NEWS_WITHIN: Time = 10 * SEC;
+const LEARNS_WITHIN: Time = 10 * SEC;
 
 /// `woke`: the end of the time for which the supervisor was frozen.
 pub fn a_combined_jvm_starts_without_a_quorum(observer: &Observer, woke: Time, now: Time) -> Verdict {
@@ -31,7 +31,7 @@ pub fn the_epoch_of_a_running_controller_is_never_ended(member: Option<&Jvm>) ->
 
 /// `needed_for`: for how long its controller has served while the other members that serve are no majority.
 pub fn a_combined_jvm_is_never_restarted_while_the_quorum_needs_it(needed_for: Time) -> Verdict {
-    require(needed_for <= NEWS_WITHIN, || format!("the quorum has needed its vote for {}", s(needed_for)))
+    require(needed_for <= LEARNS_WITHIN, || format!("the quorum has needed its vote for {}", s(needed_for)))
 }
 
 pub fn a_combined_node_is_ready_only_with_both_roles(view: &NodeView, observer: &Observer) -> Verdict {
@@ -46,5 +46,5 @@ pub fn a_combined_node_is_ready_only_with_both_roles(view: &NodeView, observer: 
 
 /// `deferred_for`: for how long the stop has waited while most controllers do not respond.
 pub fn a_jvm_that_can_get_no_first_quorum_stops_at_once(deferred_for: Time) -> Verdict {
-    require(deferred_for <= NEWS_WITHIN, || format!("no SIGTERM for {}", s(deferred_for)))
+    require(deferred_for <= LEARNS_WITHIN, || format!("no SIGTERM for {}", s(deferred_for)))
 }

@@ -22,7 +22,7 @@ const MOST_CONNECTIONS: usize = 40;
 const MOST_CHALLENGES: usize = 16;
 const MOST_PRESENCES_READ: usize = 200;
 /// A supervisor learns this much later that a machine has returned.
-const NEWS_DELAY: Time = 2 * SEC;
+const RETURN_SEEN_AFTER: Time = 2 * SEC;
 const RUN: RunId = RunId(1);
 
 /// What happens to a connection from one node to another.
@@ -362,7 +362,7 @@ impl World {
     /// The kernel does not respond to `node`, and the supervisor is gone; or both were so a moment ago.
     fn only_a_dead_machine_is_accused(&self, node: usize, other: usize) {
         let it = &self.nodes[other];
-        let is_gone = it.gone_at.is_some_and(|at| self.now <= at + NEWS_DELAY);
+        let is_gone = it.gone_at.is_some_and(|at| self.now <= at + RETURN_SEEN_AFTER);
         assert!(is_gone, "node{node} accuses node{other}, whose supervisor lives");
         // Tests repair a link or a machine only together with its supervisor, which then answers again.
         let responds = self.connect(node, other) == MachineAnswer::Responds && it.answered_at < self.now;

@@ -105,11 +105,11 @@ pub fn decide(
     let has_grown = round.admit_chosen();
     let had_batch = round.next.has_batch();
 
-    // 2. The moves of the batch start, end or are cancelled. A glance writes nothing, so a round in which the batch has
-    // grown is none.
-    let is_glance = observed.scope == Scope::Glance && !has_grown;
+    // 2. The moves of the batch start, end or are cancelled. A start-only round writes nothing, so a round in which
+    // the batch has grown cannot be one.
+    let is_start_only = observed.scope == Scope::StartOnly && !has_grown;
     if had_batch {
-        round.follow_batch(is_glance);
+        round.follow_batch(is_start_only);
     }
 
     // 3. A new plan chooses further moves. It comes after step 2, so that it knows which brokers are free. It waits for
@@ -128,10 +128,10 @@ pub fn decide(
         // The new batch has copies that ran already. It is stored at once, because an abort cancels only those.
         let save = Effect::Save(Box::new(round.next.clone()));
         round.actions.insert(0, save);
-        return round.end_early(is_glance);
+        return round.end_early(is_start_only);
     }
-    if is_glance || round.next.has_chosen() {
-        return round.end_early(is_glance);
+    if is_start_only || round.next.has_chosen() {
+        return round.end_early(is_start_only);
     }
 
     // 5. The effects, in the order that survives a failure after any of them: first the record of how to undo a
@@ -185,9 +185,10 @@ struct Decider<'a> {
 
 impl Decider<'_> {
     /// The next round reads what the new state needs. After a choice it follows without a pause.
-    fn end_early(mut self, is_glance: bool) -> Decision {
-        // What a glance waits for is mostly a broker that has not seen the last write, and a reason is a write too.
-        if is_glance {
+    fn end_early(mut self, is_start_only: bool) -> Decision {
+        // What a start-only round waits for is mostly a broker that has not seen the last write, and a reason is a
+        // write too.
+        if is_start_only {
             self.waits = None;
         }
         let round = self.take_wait().map_or(Round::Continues, Round::Waits);

@@ -31,7 +31,7 @@ pub enum Scope {
     /// Only [`Moving::topics`] are read.
     Batch,
     /// As `Batch`, but the round only starts moves and elects leaders, which needs no write.
-    Glance,
+    StartOnly,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -54,7 +54,7 @@ impl RoundTiming {
             Mode::Pause | Mode::Abort => Scope::Batch,
             Mode::Run if moving.has_chosen() => Scope::Batch,
             Mode::Run if !moving.has_batch() => Scope::Whole,
-            Mode::Run if written.is_some_and(|at| now.since(at) < BETWEEN_WRITES) => Scope::Glance,
+            Mode::Run if written.is_some_and(|at| now.since(at) < BETWEEN_WRITES) => Scope::StartOnly,
             Mode::Run if is_due && moving.memory.may_grow => Scope::Whole,
             Mode::Run => Scope::Batch,
         }
@@ -63,7 +63,7 @@ impl RoundTiming {
     pub fn has_looked(&mut self, scope: Scope, begun: Moment, now: Moment) {
         match scope {
             Scope::Whole => self.plan = Some((now, now.since(begun))),
-            Scope::Batch | Scope::Glance => self.is_slow = now.since(begun) > QUICK_LOOK,
+            Scope::Batch | Scope::StartOnly => self.is_slow = now.since(begun) > QUICK_LOOK,
         }
     }
 

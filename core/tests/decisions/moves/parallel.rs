@@ -102,7 +102,7 @@ fn a_move_that_ends_loses_its_throttle_before_an_election_and_before_the_next_pl
             _ = world.copy_one()
         }
         let leader = world.cluster.layout.partitions[0].leader;
-        world.cluster.scope = Scope::Glance;
+        world.cluster.scope = Scope::StartOnly;
         world.stuck(Mode::Run);
         assert!(world.hurries() && world.cluster.layout.partitions[0].leader == leader);
         world.cluster.scope = Scope::Batch;
@@ -161,11 +161,11 @@ fn a_broker_takes_part_in_a_hundred_moves_and_inherits_fifty_leaders_at_a_time()
 }
 
 #[test]
-fn glances_start_a_whole_batch_of_empty_partitions_without_a_write_or_a_setting() {
+fn rounds_between_writes_start_a_whole_batch_of_empty_partitions_without_a_write_or_a_setting() {
     let mut world = World::new(400, 0);
     world.start();
     let (saves, values) = (world.saves, world.values.clone());
-    world.cluster.scope = Scope::Glance;
+    world.cluster.scope = Scope::StartOnly;
     for _ in 0..8 {
         world.copy();
         world.round(Mode::Run);
@@ -250,7 +250,7 @@ fn all_topics_are_read_at_once_for_an_idle_broker_but_never_most_of_the_time() {
     world.start();
     pace.has_looked(Scope::Whole, at(0), at(1));
     world.cluster.scope = Scope::Batch;
-    assert_eq!([1, 120, 121].map(|it| scope(&pace, &world, it)), [Scope::Glance, Scope::Batch, Scope::Whole]);
+    assert_eq!([1, 120, 121].map(|it| scope(&pace, &world, it)), [Scope::StartOnly, Scope::Batch, Scope::Whole]);
     world.copy_one();
     world.round(Mode::Run);
     assert_eq!([3, 4].map(|it| scope(&pace, &world, it)), [Scope::Batch, Scope::Whole]);

@@ -37,7 +37,7 @@ pub(crate) async fn check_absence(config: &Config, store: &Store, limit: Duratio
         Ok((view, longest_absence))
     };
     let presences = async {
-        let shared = store.glance(&[LOCK, ROLL, WATCHDOG], limit / 2).await;
+        let shared = store.stale_read(&[LOCK, ROLL, WATCHDOG], limit / 2).await;
         // No node follows a damaged document. The roll comes before its lock, because an operator can pause it.
         let roll = shared.parsed(ROLL, RollDoc::parse_optional).unwrap_or_default();
         if let Some(need) = roll.and_then(|roll| need_of_roll(&roll, &own.name)) {

@@ -1,7 +1,7 @@
 //! The safety check of a node that awaits its takeover. It writes nothing: no topic, no znode and no file.
 //!
 //! Brokers, topics and quorum are read as thoroughly as for any stop. If other nodes run kafka-node already, their
-//! presences and the maintenance lock are only glanced at. So the result is an answer, and no permission to stop.
+//! presences and the maintenance lock come from a stale read. So the result is an answer, and no permission to stop.
 //!
 //! Effects: sends requests to brokers, ZooKeeper servers and controllers; the clock for time limits.
 
@@ -26,7 +26,7 @@ pub(crate) async fn check_safety(config: &Config, store: &Store, powers_off: boo
     let mut view = ClusterSnapshot::default();
     let (members, shared, live) = tokio::join!(
         Box::pin(members(config, limit)),
-        Box::pin(store.glance(&[LOCK, CLUSTER_STOP], limit.min(REGISTERED_LIMIT))),
+        Box::pin(store.stale_read(&[LOCK, CLUSTER_STOP], limit.min(REGISTERED_LIMIT))),
         Box::pin(read_topics(config, config.this_node().broker, deadline, true, &mut view))
     );
     let shared = shared.before_takeover();

@@ -17,7 +17,7 @@ use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::verdict::{ClusterSnapshot, MemberSeen};
 use crate::cluster::safety::zookeeper_topics;
-use crate::cluster::store::glance::Glance;
+use crate::cluster::store::stale_read::StaleRead;
 use crate::cluster::store::{CLUSTER_STOP, REQUEST_TIMEOUT, Registered, Store};
 use crate::config::{Config, Node};
 use crate::machine::deadline::Deadline;
@@ -42,7 +42,7 @@ pub(crate) struct QuickSnapshot {
     /// If not, `view` counts all brokers as registered.
     pub knows_brokers: bool,
     /// With all documents but the restart token.
-    pub shared: Glance,
+    pub shared: StaleRead,
 }
 
 /// What the quorum members and the brokers have replied, besides the topics.
@@ -59,7 +59,7 @@ pub(crate) async fn read(config: &Config, store: &Store, supervision: Supervisio
     let deciding = deciding(config).await;
     let (replies, shared) = tokio::join!(
         Box::pin(ask_nodes(config, deciding, deadline, &mut view)),
-        Box::pin(store.glance(&[LOCK, ROLL, UPGRADE, APPLY, WATCHDOG, CLUSTER_STOP], limit.min(REQUEST_TIMEOUT)))
+        Box::pin(store.stale_read(&[LOCK, ROLL, UPGRADE, APPLY, WATCHDOG, CLUSTER_STOP], limit.min(REQUEST_TIMEOUT)))
     );
     let shared = match supervision {
         Supervision::KafkaNode => shared,
@@ -77,7 +77,7 @@ pub(crate) async fn read(config: &Config, store: &Store, supervision: Supervisio
     QuickSnapshot { view, knows_brokers: registered.is_some(), shared }
 }
 
-pub(super) fn add_shared(view: &mut ClusterSnapshot, config: &Config, supervision: Supervision, shared: &Glance) {
+pub(super) fn add_shared(view: &mut ClusterSnapshot, config: &Config, supervision: Supervision, shared: &StaleRead) {
     let registered = Registered {
         brokers: Vec::new(),
         online: shared.current().map(|it| it.nodes.clone()).unwrap_or_default(),

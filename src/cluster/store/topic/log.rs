@@ -109,7 +109,7 @@ impl<F: Fold + Clone> Log<F> {
 
     /// The records of the in-sync replica with the longest log, of those that reply soon. They include uncommitted ones,
     /// so they stay out of the tail.
-    pub(super) async fn glance(&self, leaders: &Leaders<'_>) -> Result<Vec<Entry>, LogError> {
+    pub(super) async fn stale_read(&self, leaders: &Leaders<'_>) -> Result<Vec<Entry>, LogError> {
         let mut requests = JoinSet::new();
         for client in leaders.in_sync(self.topic, self.partition) {
             requests.spawn(read_replica(client, self.topic, self.partition, self.recent, leaders.deadline));

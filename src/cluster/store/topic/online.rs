@@ -99,7 +99,7 @@ impl Online {
             |brokers: &[BrokerId]| !nodes.iter().any(|node| brokers.contains(&node.broker) && has_slow_disk(node));
         let written = match writes_own {
             true => match self.own.write(leaders, deadline, &[(key, &record)]).await {
-                // The leader appends it nevertheless, and `glance` finds it. A fallback would sync a slow disk.
+                // The leader appends it nevertheless, and `stale_read` finds it. A fallback would sync a slow disk.
                 Err(failed) if failed.is_late && !detour.is_some_and(spares_slow_disks) => return Err(failed.into()),
                 written => Some(written.map_err(|failed| self.note(failed))),
             },
@@ -164,10 +164,10 @@ impl Online {
     }
 
     /// As [`Online::nodes`], without a write.
-    pub(super) async fn glance(&self, leaders: &Leaders<'_>) -> Result<LastPresences, StoreError> {
+    pub(super) async fn stale_read(&self, leaders: &Leaders<'_>) -> Result<LastPresences, StoreError> {
         let config = &leaders.route.config;
-        let own = async { if self.has_own(leaders) { Some(self.own.glance(leaders).await) } else { None } };
-        let (own, fallback) = match tokio::join!(own, self.fallback.glance(leaders)) {
+        let own = async { if self.has_own(leaders) { Some(self.own.stale_read(leaders).await) } else { None } };
+        let (own, fallback) = match tokio::join!(own, self.fallback.stale_read(leaders)) {
             (Some(Ok(own)), fallback) => (own, fallback.unwrap_or_default()),
             (Some(Err(failed)), Ok(fallback)) if !failed.is_denied => {
                 let is_up = |broker| leaders.metadata.brokers.contains_key(&broker);

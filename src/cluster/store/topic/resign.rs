@@ -29,7 +29,7 @@ impl Topic {
             connect_to_fresh(config, deadline, |node| node.broker != slow).await.map_err(StoreError::NotSent)?;
         let leaders = self.route.named_by(other, deadline).await?;
         // Outdated presences count too: the slow leader may be the reason why there are no later ones.
-        let mut online = self.online.glance(&leaders).await?.parsed();
+        let mut online = self.online.stale_read(&leaders).await?.parsed();
         online.retain(|it| it.seen.healthy && !it.facts.shortages.iter().any(Shortage::is_slowdown));
         let staying = config.staying_brokers();
         let healthy = staying.filter(|node| online.iter().any(|it| it.node == node.name));

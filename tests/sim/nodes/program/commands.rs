@@ -15,7 +15,7 @@ use kafka_node_core::recover::freshness::Freshness;
 use kafka_node_core::recover::offsets::Expected;
 use kafka_node_core::recover::procedure::{Command, Lost, Stop, run};
 use kafka_node_core::recover::quorum::{Beginning, Metadata, NodeFacts, Refusal, Request, decide, returned};
-use kafka_node_core::recover::site::{Look, Members, News, NotKept, Operator, Question, Setback, Site};
+use kafka_node_core::recover::site::{Look, Members, NotKept, Operator, OperatorMessage, Question, Setback, Site};
 use kafka_node_core::recover::waits::has_quorum_for_backup;
 use kafka_node_core::start_guard::copies::PartitionState;
 use kafka_node_core::workflow::consent::{self, Consent};
@@ -179,7 +179,7 @@ impl World {
 struct Agreeing<'a>(&'a Cell<bool>);
 
 impl<S: Site> Operator<S> for Agreeing<'_> {
-    fn tell(&mut self, _: News<'_, S>) {}
+    fn tell(&mut self, _: OperatorMessage<'_, S>) {}
 
     fn agrees(&mut self, _: Question) -> bool {
         self.0.set(true);

@@ -170,13 +170,13 @@ impl World {
     /// Executes the outputs of the node. `voter` is the run that has only a controller.
     fn execute(&mut self, node: usize, voter: Option<RunId>) -> Result<(), Broken> {
         let instance = self.hosts[node].instance;
-        let mut has_news = false;
+        let mut has_announced = false;
         while let Some(output) = self.next_output(node, instance) {
             match output {
                 Output::Action(action) if (self.decisions.drop_action)(&action) => {}
                 Output::Action(action) => {
                     hold!(the_broker_of_a_voter_only_run_is_never_probed_or_ready(voter, &action));
-                    has_news |= matches!(action, Action::Announce(_));
+                    has_announced |= matches!(action, Action::Announce(_));
                     self.perform(node, action)?;
                 }
                 Output::Run(job) => self.run_job(node, job)?,
@@ -197,7 +197,7 @@ impl World {
             let due = process.node.poll_timeout().map(|at| to_time(at.since_origin()));
             process.wake = due.map(|at| (at + process.started).saturating_sub(ORIGIN_AGE));
         }
-        if has_news && let Some(view) = self.view(node) {
+        if has_announced && let Some(view) = self.view(node) {
             hold!(a_removal_and_every_other_wait_have_a_reason(&view, self.hosts[node].removal.out_since.is_some()));
         }
         Ok(())

@@ -30,12 +30,12 @@ impl Batch {
 struct Unfinished<'a> {
     /// Their preferred replica does not lead yet.
     displaced: Vec<&'a Transfer>,
-    /// Their throttle must be removed before an election, and a glance cannot do that.
+    /// Their throttle must be removed before an election, and a start-only round cannot do that.
     held_back: Vec<&'a Transfer>,
 }
 
 impl Decider<'_> {
-    pub(super) fn follow_batch(&mut self, is_glance: bool) {
+    pub(super) fn follow_batch(&mut self, is_start_only: bool) {
         let batch = Batch(self.next.batch.iter().map(|transfer| (transfer.clone(), self.phase(transfer))).collect());
         let running = batch.in_phase(Phase::Running);
         let unknown = batch.in_phase(Phase::Unknown);
@@ -43,7 +43,7 @@ impl Decider<'_> {
 
         // 1. Moves that starve each other are cancelled first, because that lowers the limits for those that start.
         let may_start = self.mode == Mode::Run && self.obstacle(&running).is_none();
-        if self.mode == Mode::Run && !is_glance {
+        if self.mode == Mode::Run && !is_start_only {
             self.relieve(&running, &obsolete);
         }
         let startable = if may_start { self.startable(&batch, &running) } else { Vec::new() };
@@ -52,11 +52,11 @@ impl Decider<'_> {
         // 2. A move that runs is either given up or awaited. Only an awaited one can be the reason to wait.
         let (given_up, awaited): (Vec<_>, Vec<_>) =
             running.iter().copied().partition(|it| self.gives_up(it, self.mode));
-        self.await_moves(&[&awaited[..], &unknown[..]].concat(), &running, is_glance);
+        self.await_moves(&[&awaited[..], &unknown[..]].concat(), &running, is_start_only);
 
         // 3. The effects on partitions. Cancellations come before elections, and elections before starts, which they
         // make room for.
-        let unfinished = self.unfinished(&batch, is_glance);
+        let unfinished = self.unfinished(&batch, is_start_only);
         let mut awaits_order = false;
         match self.mode {
             Mode::Run => self.elect_and_start(&unfinished, &startable, &running),
@@ -99,11 +99,11 @@ impl Decider<'_> {
     }
 
     /// Finds the reason to wait. The first one that is found counts.
-    fn await_moves(&mut self, awaited: &[&Transfer], running: &[&Transfer], is_glance: bool) {
+    fn await_moves(&mut self, awaited: &[&Transfer], running: &[&Transfer], is_start_only: bool) {
         if self.waits.is_none() {
             self.waits = awaited.iter().find_map(|transfer| transfer.cannot_end(self.observed)).map(Wait::Move);
         }
-        if !is_glance {
+        if !is_start_only {
             self.discard_stalled(awaited);
         }
         // While replicas are copied for the goal, the progress says enough.
@@ -117,14 +117,14 @@ impl Decider<'_> {
         }
     }
 
-    fn unfinished<'b>(&self, batch: &'b Batch, is_glance: bool) -> Unfinished<'b> {
+    fn unfinished<'b>(&self, batch: &'b Batch, is_start_only: bool) -> Unfinished<'b> {
         let observed = self.observed;
         let is_displaced = |it: &&Transfer| {
             matches!(it, Transfer::Replicas { .. })
                 && it.partition(observed).is_some_and(|it| observed.layout.is_displaced(it))
         };
         let (held_back, others): (Vec<_>, Vec<_>) =
-            batch.in_phase(Phase::Complete).into_iter().partition(|it| is_glance && is_held_back(it, self.values));
+            batch.in_phase(Phase::Complete).into_iter().partition(|it| is_start_only && is_held_back(it, self.values));
         Unfinished { displaced: others.into_iter().filter(is_displaced).collect(), held_back }
     }
 

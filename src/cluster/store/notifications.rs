@@ -1,6 +1,6 @@
 //! Tells a supervisor of a new version of a document as soon as it is written. `runtime::questions` listens.
 //!
-//! News is only a hint. A version can be missed, or can be a claim that has lost, so no decision rests on one.
+//! That is only a hint. A version can be missed, or can be a claim that has lost, so no decision rests on one.
 //!
 //! Effects: watches znodes, or keeps one fetch waiting at the leader of the topic; the clock.
 
@@ -17,8 +17,8 @@ use crate::machine::deadline::Deadline;
 use super::topic::{DOCUMENTS, TOPIC};
 use super::{Backend, REQUEST_TIMEOUT, Store, claims};
 
-/// How long a broker holds a fetch without news: the default of Kafka's consumers. The wait counts in the broker's
-/// request times, where a longer one would set off the operator's alerts.
+/// How long a broker holds a fetch without a new record: the default of Kafka's consumers. The wait counts in the
+/// broker's request times, where a longer one would set off the operator's alerts.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// The least time between two reads, however often the documents are written.
 const READ_PAUSE: Duration = Duration::from_millis(20);

@@ -20,7 +20,7 @@ use super::{Backend, CLUSTER_STOP, Document, Store, StoreError};
 /// Closing a session is a write for ZooKeeper. An unclosed one expires.
 const CLOSE_LIMIT: Duration = Duration::from_millis(200);
 
-pub(crate) struct Glance {
+pub(crate) struct StaleRead {
     /// The brokers that are registered in ZooKeeper.
     pub brokers: Vec<BrokerId>,
     pub presences: Result<LastPresences, StoreError>,
@@ -29,11 +29,11 @@ pub(crate) struct Glance {
     pub(super) lacks_topic: bool,
 }
 
-impl Glance {
+impl StaleRead {
     /// Before a takeover it is no error that the topic is missing or silent: no node runs kafka-node.
-    pub(crate) fn before_takeover(self) -> Glance {
+    pub(crate) fn before_takeover(self) -> StaleRead {
         let is_silent = self.presences.as_ref().is_ok_and(|presences| presences.silence.is_some());
-        if self.lacks_topic || is_silent { Glance { presences: Ok(LastPresences::default()), ..self } } else { self }
+        if self.lacks_topic || is_silent { StaleRead { presences: Ok(LastPresences::default()), ..self } } else { self }
     }
 
     /// `path` must be one of those that were read.
@@ -59,29 +59,29 @@ impl Glance {
 impl Store {
     /// The supervisors that are online, each with the `age` of its presence, within `limit`.
     pub(crate) async fn last_presences(&self, limit: Duration) -> Result<Vec<OnlineNode>, StoreError> {
-        Ok(self.glance(&[], limit).await.current()?.parsed())
+        Ok(self.stale_read(&[], limit).await.current()?.parsed())
     }
 
     /// Reads the presences, and the documents at `paths`, within `limit`.
-    pub(crate) async fn glance(&self, paths: &[&'static str], limit: Duration) -> Glance {
+    pub(crate) async fn stale_read(&self, paths: &[&'static str], limit: Duration) -> StaleRead {
         let read = match &self.backend {
-            Backend::ZooKeeper(session) => session.glance(paths, limit).await,
-            Backend::Topic(topic) => topic.glance(paths, limit).await,
-            Backend::Moving(session, topic) => match session.unless_moved(session.glance(paths, limit)).await {
-                Err(StoreError::Moved) => topic.glance(paths, limit).await,
+            Backend::ZooKeeper(session) => session.stale_read(paths, limit).await,
+            Backend::Topic(topic) => topic.stale_read(paths, limit).await,
+            Backend::Moving(session, topic) => match session.unless_moved(session.stale_read(paths, limit)).await {
+                Err(StoreError::Moved) => topic.stale_read(paths, limit).await,
                 read => read,
             },
         };
-        let mut glance = read.unwrap_or_else(|error| Glance {
+        let mut stale_read = read.unwrap_or_else(|error| StaleRead {
             brokers: Vec::new(),
             presences: Err(error.clone()),
             documents: Err(error),
             lacks_topic: false,
         });
-        if let Some(order) = glance.documents.as_mut().ok().and_then(|all| all.get_mut(CLUSTER_STOP)) {
+        if let Some(order) = stale_read.documents.as_mut().ok().and_then(|all| all.get_mut(CLUSTER_STOP)) {
             *order = self.examined_stop(order.clone()).await;
         }
-        glance
+        stale_read
     }
 
     /// As [`Store::close`], for a store that has only read.
