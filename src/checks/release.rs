@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::{NodeName, Version};
-use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY, LastRun, has_standstill, is_ours, planned};
+use crate::plan::inter_broker::{BrokerProtocol, InterBroker, KEY, LastRun, has_roll_stall, is_ours, planned};
 use crate::plan::{Plan, features};
 
 use super::Finding;
@@ -24,7 +24,7 @@ pub fn judge_release(plan: &Plan, others: &[(NodeName, Option<BrokerProtocol>)])
     let found = [
         cluster.beyond(&run.release).map(|newer| protocol_unknown(&run.release, newer)),
         too_new(&run, others),
-        standstill(&run),
+        roll_stall(&run),
         next_step(&run, &newest),
     ];
     found.into_iter().flatten().collect()
@@ -50,9 +50,9 @@ fn too_new(run: &LastRun, others: &[(NodeName, Option<BrokerProtocol>)]) -> Opti
 }
 
 /// The finding if this release and protocol have the bug KAFKA-13972, which blocks writes while a broker restarts.
-fn standstill(run: &LastRun) -> Option<Finding> {
+fn roll_stall(run: &LastRun) -> Option<Finding> {
     let old = InterBroker::read("2.6").is_some_and(|first| run.protocol < first);
-    if old || !has_standstill(&run.release) {
+    if old || !has_roll_stall(&run.release) {
         return None;
     }
     let text = format!(
@@ -71,7 +71,7 @@ fn standstill(run: &LastRun) -> Option<Finding> {
 /// The next step of an upgrade, if there is one.
 fn next_step(run: &LastRun, newest: &InterBroker) -> Option<Finding> {
     // If the newer protocol triggers KAFKA-13972, the older one is the better choice.
-    if run.protocol >= *newest || has_standstill(&run.release) {
+    if run.protocol >= *newest || has_roll_stall(&run.release) {
         return None;
     }
     let LastRun { release, protocol } = run;

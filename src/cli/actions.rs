@@ -85,13 +85,14 @@ fn ask_and_show(config: &Config, args: &ActionsArgs) -> Exit {
 
 fn show(answers: &[NodeAnswer], args: &ActionsArgs) -> Exit {
     let since = args.since.map(|span| rfc3339_millis(SystemTime::now().checked_sub(span).unwrap_or(UNIX_EPOCH)));
-    let deeds = since.as_ref().map(|since| timeline(answers, |entry| entry.action.is_some() && entry.at >= *since));
+    let audit_records =
+        since.as_ref().map(|since| timeline(answers, |entry| entry.action.is_some() && entry.at >= *since));
     let rows = rows_of(answers);
     if args.json {
-        let output = Output { actions: rows, history: deeds.as_deref(), unanswered: unanswered(answers) };
+        let output = Output { actions: rows, history: audit_records.as_deref(), unanswered: unanswered(answers) };
         print(&serde_json::to_string_pretty(&output).unwrap_or_default());
-    } else if let Some(deeds) = &deeds {
-        print(&past(deeds, answers, since.as_deref().unwrap_or_default()));
+    } else if let Some(audit_records) = &audit_records {
+        print(&past(audit_records, answers, since.as_deref().unwrap_or_default()));
     } else {
         print(&list(&rows, args.cluster));
     }
@@ -159,15 +160,15 @@ fn list(rows: &[ActionRow<'_>], is_cluster: bool) -> String {
     format!("{}\n{}{legend}", table(&lines, ""), String::from_iter(reasons.iter().map(|it| format!("{it}\n"))))
 }
 
-fn past(deeds: &[NodeEntry<'_>], answers: &[NodeAnswer], since: &str) -> String {
+fn past(audit_records: &[NodeEntry<'_>], answers: &[NodeAnswer], since: &str) -> String {
     let mut lines: Vec<Row> = vec![["AT (UTC)", "NODE", "ACTION", "", ""].map(str::to_owned).into()];
-    for NodeEntry { node, entry } in deeds {
+    for NodeEntry { node, entry } in audit_records {
         let outcome = if entry.only_reported { "would have" } else { "acted" };
         let action = entry.action.as_deref().unwrap_or_default();
         lines.push([&entry.at, *node, action, outcome, &entry.text].map(printable).into());
     }
     let mut text = table(&lines, "");
-    if deeds.is_empty() {
+    if audit_records.is_empty() {
         text = format!("no action has acted since {since}, and none would have\n");
     }
     for NodeAnswer { node, answer } in answers {

@@ -9,7 +9,7 @@ use crate::cluster::safety::permission::check_safety;
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::safety::snapshot::plain;
 use crate::config::Config;
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::diagnosis::supervision;
 use crate::model::{Denial, SafetyRemark};
 use crate::supervisor::SAFETY_LIMIT;
@@ -64,7 +64,7 @@ fn awaits_replicas(denial: &Denial) -> bool {
 
 /// What keeps the replicas of these denials from catching up.
 pub(super) async fn causes(config: &Config, denials: &[Denial]) -> Vec<Finding> {
-    if denials.iter().any(awaits_replicas) { standstill::find(config, Scope::Replicas).await } else { Vec::new() }
+    if denials.iter().any(awaits_replicas) { stall::find(config, Scope::Replicas).await } else { Vec::new() }
 }
 
 /// A line for each denial, and one with the help after those of the same kind. The `causes` replace the advice to wait.

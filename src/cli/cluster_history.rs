@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::model::Priority;
-use crate::report::actions::{self, LastDeeds};
+use crate::report::actions::{self, LastAuditRecords};
 use crate::report::ask::{self, ControlError};
 use crate::report::history::{self, Entry};
 use crate::report::inquiry::{Answer, NodeAnswer, ask_all};
@@ -47,7 +47,7 @@ pub(super) fn own_answer(config: &Config) -> Result<Answer, String> {
             switches.expire(&now());
             switches.configure(config.watchdog.enabled, &now());
             let spent = files::read_interventions(state_dir).unwrap_or_default().ages(&now());
-            actions::reports(config, &switches, &spent, &LastDeeds::of(&entries))
+            actions::reports(config, &switches, &spent, &LastAuditRecords::of(&entries))
         }
         Err(error) => return Err(error.to_string()),
     };

@@ -14,7 +14,7 @@ use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::{Config, Node};
 use crate::diagnosis::Obstacle;
 use crate::diagnosis::cluster::{ClusterStatus, UNREAD, read_as, state};
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::diagnosis::supervision;
 use crate::machine::background::spawn_blocking;
 use crate::model::{Code, NodeFacts, Role, Span};
@@ -75,11 +75,9 @@ fn reading(config: &Config, args: StatusArgs) -> Reading {
     let exit = with_store(config, async |store| {
         // A command that repeats would load the brokers.
         let is_thorough = !args.json && !args.watch && args.wait.is_none();
-        let standstills = async { if is_thorough { standstill::find(config, scope).await } else { Vec::new() } };
-        let (mut status, found) = tokio::join!(
-            read_as(config, store, supervision, args.json || args.resources, CLUSTER_TIMEOUT),
-            standstills
-        );
+        let stalls = async { if is_thorough { stall::find(config, scope).await } else { Vec::new() } };
+        let (mut status, found) =
+            tokio::join!(read_as(config, store, supervision, args.json || args.resources, CLUSTER_TIMEOUT), stalls);
         let runtime_dir = config.paths.runtime_dir.clone();
         let own_report = timeout(OWN_REPORT_LIMIT, spawn_blocking(move || ask::status(&runtime_dir).ok())).await;
         status.own_report = own_report.ok().and_then(Result::ok).flatten();

@@ -14,7 +14,7 @@ use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::diagnosis::node::{deleting_edit, others_unknown};
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::diagnosis::{self, addresses, supervision};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
@@ -74,7 +74,7 @@ impl<'a> Answer<'a> {
         let others = spawn(move || asked.map(|(config, limit)| read_others(config, limit)));
         let own = config.cloned();
         let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
-        let mut findings = standstills(node, report);
+        let mut findings = stalls(node, report);
         findings.extend(config.and_then(addresses::gone));
         // The supervisor knows only the files that it has loaded.
         if report.shortages.iter().all(|it| it.code != Code::RetentionKept) {
@@ -199,10 +199,10 @@ fn read_others(config: Config, limit: Duration) -> Result<Others, String> {
 }
 
 /// Only a node that has a part in a working cluster asks: otherwise that would only delay the answer.
-fn standstills(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
+fn stalls(node: &NodePaths, report: &StatusReport) -> Vec<Finding> {
     let is_behind = report.waits_for(Code::BehindInSync);
     match &node.config {
-        Some(config) if report.node.ready || is_behind => standstill::find_blocking(&as_running(config), Scope::All),
+        Some(config) if report.node.ready || is_behind => stall::find_blocking(&as_running(config), Scope::All),
         Some(_) | None => Vec::new(),
     }
 }

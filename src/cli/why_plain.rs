@@ -12,7 +12,7 @@ use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::CLUSTER_TIMEOUT;
 use crate::config::Config;
 use crate::diagnosis::cluster::{ClusterStatus, read_as};
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::machine::deadline::Deadline;
 
 use super::Exit;
@@ -28,7 +28,7 @@ pub(super) fn why(config: &Config, json: bool) -> Exit {
     with_store(config, async |store| {
         let (status, mut warnings) = tokio::join!(
             read_as(config, store, Supervision::Plain, false, CLUSTER_TIMEOUT),
-            standstill::find(config, Scope::Kafka)
+            stall::find(config, Scope::Kafka)
         );
         warnings.extend(strays);
         match json {

@@ -10,7 +10,7 @@ pub(crate) mod overrides;
 mod racks;
 pub(crate) mod readers;
 mod secrets;
-pub(crate) mod standstill;
+pub(crate) mod stall;
 pub(crate) mod supervision;
 pub(crate) mod usage;
 

@@ -47,7 +47,7 @@ use crate::start_guard::guard;
 use crate::start_guard::patience::IN_FORECAST;
 use crate::start_guard::survey::{Site, inquire_directly};
 
-use super::standstill::{self, Scope};
+use super::stall::{self, Scope};
 use super::{certificates, overrides, racks, readers, secrets};
 
 /// Timeout of all queries.
@@ -89,7 +89,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     let on_hold = plan.clone().map(|plan| spawn(move || retention_findings(plan.config)));
     let znodes = plan.clone().map(|plan| spawn(move || Vec::from_iter(znode_finding(plan.config))));
     let readers = plan.clone().map(|plan| spawn(move || reader_findings(plan.config)));
-    let stuck = plan.clone().map(|plan| spawn(move || standstill::find_blocking(&plan.config, Scope::All)));
+    let stuck = plan.clone().map(|plan| spawn(move || stall::find_blocking(&plan.config, Scope::All)));
     let examined = |plan: Plan| preflight::examine(&plan, Occasion::Check, &Examiner::outside(ask_directly));
     let judged = plan.map(examined).unwrap_or_default();
     // A proof replaces the warning about the same address.
@@ -109,7 +109,7 @@ pub(crate) fn findings(config: Config) -> Vec<Finding> {
     if findings.iter().all(|finding| finding.weight != Weight::Refuse) {
         findings.extend(restarts);
     }
-    findings.extend(stuck.and_then(|found| found.wait(Deadline::after(standstill::LIMIT))).unwrap_or_default());
+    findings.extend(stuck.and_then(|found| found.wait(Deadline::after(stall::LIMIT))).unwrap_or_default());
     sorted(findings)
 }
 

@@ -22,7 +22,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::logs::entries::Journal;
 use crate::logs::{Losses, ReportedTrouble, Step};
 use crate::machine::capped;
@@ -294,7 +294,7 @@ impl Children {
                 let Some(service) = plan.service(role) else { continue };
                 let Some(archive) = Archive::of(&plan, service).filter(Archive::is_due) else { continue };
                 match archive.create_and_remove_outdated(service, || unhealthy.load(Ordering::Relaxed)) {
-                    Ok(()) => deeds::acted(
+                    Ok(()) => audit_records::acted(
                         Automatic::ArchiveClasses,
                         format!("created a class data archive for {role}; its next start is faster"),
                     ),

@@ -583,11 +583,11 @@ mod tests {
         runs.intend(KAFKA, RunId(1)).expect("written");
         // A directory in place of the temporary file: no user, not even root, can remove it with unlink or overwrite
         // it.
-        let hindrance = dir.path().join(".runs.new");
-        fs::create_dir(&hindrance).expect("a directory");
+        let blocker = dir.path().join(".runs.new");
+        fs::create_dir(&blocker).expect("a directory");
         runs.add(KAFKA, RunId(1), RunFact::Served).expect_err("it cannot be written");
         assert!(!read(dir.path())[0].served && !runs.is_written());
-        fs::remove_dir(&hindrance).expect("removed");
+        fs::remove_dir(&blocker).expect("removed");
         runs.add(KAFKA, RunId(1), RunFact::Served).expect("written");
         assert!(read(dir.path())[0].served && runs.is_written());
     }

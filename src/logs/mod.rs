@@ -9,7 +9,7 @@
 //! A *record* is one log message with its stack trace. An *entry* is what journald receives. A *run* is one JVM
 //! process. A *trouble* is a known problem from `signatures.toml`.
 
-pub(crate) mod deeds;
+pub(crate) mod audit_records;
 mod emptied;
 pub mod entries;
 pub(crate) mod events;

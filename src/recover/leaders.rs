@@ -138,8 +138,8 @@ impl<'a> Cluster<'a> {
                     Err(error) => each(&|_| None, &error),
                 };
             }
-            Some(Peer::Waiting(holdings)) => {
-                return each(&|id| holdings.end_of(id), "its broker waits, and only recover on that node can read it");
+            Some(Peer::Waiting(inventory)) => {
+                return each(&|id| inventory.end_of(id), "its broker waits, and only recover on that node can read it");
             }
             Some(Peer::Silent(why)) => return each(&|_| None, why),
             None => return each(&|_| None, "no [[node]] has this broker"),

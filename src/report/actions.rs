@@ -28,12 +28,12 @@ pub struct ActionReport {
 
 /// The time of the last entry of the history about each action, by its name and by whether it only reported.
 #[derive(Clone, Debug, Default)]
-pub struct LastDeeds(BTreeMap<(String, bool), String>);
+pub struct LastAuditRecords(BTreeMap<(String, bool), String>);
 
-impl LastDeeds {
+impl LastAuditRecords {
     /// `entries` are oldest first.
-    pub fn of(entries: &[Entry]) -> LastDeeds {
-        let mut last = LastDeeds::default();
+    pub fn of(entries: &[Entry]) -> LastAuditRecords {
+        let mut last = LastAuditRecords::default();
         entries.iter().for_each(|entry| last.add(entry));
         last
     }
@@ -50,7 +50,7 @@ pub fn reports(
     config: &Config,
     switches: &Switches,
     spent: &[(Intervention, Duration)],
-    last: &LastDeeds,
+    last: &LastAuditRecords,
 ) -> Vec<ActionReport> {
     let left = |kind: Intervention| {
         let used = spent.iter().filter(|(it, age)| *it == kind && *age < config.watchdog.budget_period).count();
@@ -89,7 +89,7 @@ impl ActionReport {
         }
     }
 
-    /// The later one of its last deed and its last report, with its time in the words of `when`.
+    /// The later one of its last action and its last report, with its time in the words of `when`.
     pub fn last(&self, when: impl Fn(&str) -> String) -> String {
         match (&self.last_acted, &self.last_reported) {
             (acted, Some(reported)) if acted.as_ref() < Some(reported) => format!("would have, {}", when(reported)),
@@ -138,17 +138,17 @@ mod tests {
     use crate::model::Role;
 
     #[test]
-    fn a_report_has_the_reason_the_budget_that_is_left_and_the_later_deed() {
+    fn a_report_has_the_reason_the_budget_that_is_left_and_the_later_audit_record() {
         let text = "actions.take-out = 'report'\n[[node]]\nname = 'a'\nid = 1\n";
         let config = crate::config::read(&[("f".to_owned(), text)], Some("a"), &[]).unwrap();
         let restart = Intervention::Restart(Role::Kafka);
         let spent = [60, 4000].map(|age| (restart, Duration::from_secs(age)));
-        let deed = |at: &str, only_reported| Entry {
+        let audit_record = |at: &str, only_reported| Entry {
             action: Some("take-out".to_owned()),
             only_reported,
             ..Entry::new(at, "health", "")
         };
-        let last = LastDeeds::of(&[deed("1", true), deed("2", false), deed("3", true)]);
+        let last = LastAuditRecords::of(&[audit_record("1", true), audit_record("2", false), audit_record("3", true)]);
         let all = reports(&config, &Switches::default(), &spent, &last);
         let of = |action: Automatic| &all[action as usize];
         assert_eq!(of(Automatic::TakeOut).because.as_deref(), Some("[actions] take-out = \"report\""));
@@ -164,7 +164,7 @@ mod tests {
     fn the_summary_leaves_out_what_reports_by_default_in_any_words() {
         let config =
             crate::config::read(&[("f".to_owned(), "[[node]]\nname = 'a'\nid = 1\n")], Some("a"), &[]).unwrap();
-        let mut all = reports(&config, &Switches::default(), &[], &LastDeeds::default());
+        let mut all = reports(&config, &Switches::default(), &[], &LastAuditRecords::default());
         assert!(all[Automatic::TakeOut as usize].because.replace("other words".to_owned()).is_some());
         assert_eq!(summary(&all), None);
     }

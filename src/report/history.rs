@@ -28,7 +28,7 @@ use crate::logs::{LONG, lock, wait};
 use crate::machine::proc::boot_id;
 use crate::model::{ActionMode, DownKind, Notice, Priority, Role};
 
-use super::actions::LastDeeds;
+use super::actions::LastAuditRecords;
 
 const CURRENT: &str = "history";
 const OLDER: &str = "history.1";
@@ -81,7 +81,7 @@ struct HistoryState {
     recent: VecDeque<Entry>,
     /// The losses that earlier supervisors have recorded, until they are taken.
     losses: Vec<Entry>,
-    last_deeds: LastDeeds,
+    last_audit_records: LastAuditRecords,
     /// Entries that were dropped because too many waited, since this number was last reported.
     lost: u64,
     /// `finish` was called: no more entries are accepted.
@@ -107,7 +107,7 @@ impl History {
         let losses = stored.entries.iter().filter(|entry| entry.kind == LOSS).cloned().collect();
         let skipped = stored.entries.len().saturating_sub(RECENT);
         let state = HistoryState {
-            last_deeds: LastDeeds::of(&stored.entries),
+            last_audit_records: LastAuditRecords::of(&stored.entries),
             recent: stored.entries.into_iter().skip(skipped).collect(),
             losses,
             ..HistoryState::default()
@@ -124,7 +124,7 @@ impl History {
         entry.boot = entry.boot.or_else(|| self.shared.boot.clone());
         let line = entry.line();
         let mut state = lock(&self.shared.state);
-        state.last_deeds.add(&entry);
+        state.last_audit_records.add(&entry);
         if !entry.is_step() {
             if state.recent.len() == RECENT {
                 state.recent.pop_front();
@@ -155,8 +155,8 @@ impl History {
         std::mem::take(&mut lock(&self.shared.state).losses)
     }
 
-    pub(crate) fn last_deeds(&self) -> LastDeeds {
-        lock(&self.shared.state).last_deeds.clone()
+    pub(crate) fn last_audit_records(&self) -> LastAuditRecords {
+        lock(&self.shared.state).last_audit_records.clone()
     }
 
     pub fn recent(&self) -> Vec<Entry> {
@@ -466,8 +466,8 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         pid,
         cause: Some(cause.to_owned()).filter(|cause| !cause.is_empty()),
         lived_ms,
-        action: notice.deed().map(|(action, _)| action.describe().name.to_owned()),
-        only_reported: notice.deed().is_some_and(|(_, mode)| mode == ActionMode::Reports),
+        action: notice.audit_record().map(|(action, _)| action.describe().name.to_owned()),
+        only_reported: notice.audit_record().is_some_and(|(_, mode)| mode == ActionMode::Reports),
         ..Entry::new(at, kind, &notice.to_string())
     })
 }

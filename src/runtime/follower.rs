@@ -10,7 +10,7 @@ use std::thread;
 
 use tokio::sync::Notify;
 
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::logs::entries::Journal;
 use crate::machine::clock::Clock;
 use crate::model::{ActionMode, Automatic, ChangeSeen, UpgradeSeen, WorkTask};
@@ -116,13 +116,16 @@ impl<W: Followed> Follower<W> {
             match effect {
                 Effect::Log(priority, text) => self.journal.say(priority, text),
                 Effect::RecordFinish(ActionMode::Acts, step) => {
-                    deeds::acted(
+                    audit_records::acted(
                         Automatic::FinishUpgrade,
                         format!("the soak time is over, so this step has begun: {step}"),
                     );
                 }
                 Effect::RecordFinish(ActionMode::Reports, step) => {
-                    deeds::would_act(Automatic::FinishUpgrade, format!("begin this step of the upgrade: {step}"));
+                    audit_records::would_act(
+                        Automatic::FinishUpgrade,
+                        format!("begin this step of the upgrade: {step}"),
+                    );
                 }
                 Effect::Reload => signal::reload(),
                 Effect::ReadDocuments => self.advanced.notify_one(),

@@ -13,7 +13,7 @@ use crate::client::zookeeper::fence;
 use crate::cluster::store::stop_order::of_power_off;
 use crate::cluster::watch::certificates::zookeeper_identity;
 use crate::cluster::watch::controllers;
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::logs::entries::Journal;
 use crate::machine::background::spawn_blocking;
 use crate::model::Automatic;
@@ -53,7 +53,10 @@ impl Probes {
             let Ok(Some(epoch)) = led else { return };
             let told = controllers.end_epoch(epoch).await;
             if told.is_ok() {
-                deeds::acted(Automatic::EndEpoch, "told the other controllers that this one no longer leads them");
+                audit_records::acted(
+                    Automatic::EndEpoch,
+                    "told the other controllers that this one no longer leads them",
+                );
             }
             if let Err(error) = told {
                 let text = format!(

@@ -17,13 +17,13 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::jvm::RunStore;
 use crate::logs::entries::Journal;
-use crate::logs::{COORDINATOR_FAILED, Entry, Losses, ReportedTrouble, Step, Troubles, deeds};
+use crate::logs::{COORDINATOR_FAILED, Entry, Losses, ReportedTrouble, Step, Troubles, audit_records};
 use crate::machine::clock::{Clock, rfc3339, rfc3339_millis};
 use crate::machine::node_lock::StartError;
 use crate::machine::proc::NODE_TAG;
 use crate::model::{Code, EventId, LossKind, Notice, PartitionId, Priority, Role, RunId};
 use crate::plan::Plan;
-use crate::report::actions::LastDeeds;
+use crate::report::actions::LastAuditRecords;
 use crate::report::ask::{Control, ControlRequest};
 use crate::report::figures::{LogFigures, Tally, TroubleFigures};
 use crate::report::history::{self, History, entry_of};
@@ -165,13 +165,14 @@ impl Reporter {
         self.add_to_history(history::Entry::new(&rfc3339_millis(SystemTime::now()), history::ORDER, &text));
     }
 
-    pub(super) fn last_deeds(&self) -> LastDeeds {
-        self.history.last_deeds()
+    pub(super) fn last_audit_records(&self) -> LastAuditRecords {
+        self.history.last_audit_records()
     }
 
-    /// Logs the losses and the deeds of other threads since the last call, and stores them for `status` and the history.
+    /// Logs the losses and the audit records of other threads since the last call, and stores them for `status` and the
+    /// history.
     pub fn announce_pending(&mut self) {
-        deeds::take().iter().for_each(|notice| self.announce(notice, Vec::new()));
+        audit_records::take().iter().for_each(|notice| self.announce(notice, Vec::new()));
         for (kind, partitions) in self.losses.take() {
             self.announce_loss(kind, &partitions, None);
         }

@@ -10,7 +10,7 @@ use kafka_node_core::space::look::Look;
 use kafka_node_core::space::watch::{Change, Findings, Site};
 
 use crate::config::Config;
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::machine::clock::Clock;
 use crate::model::Automatic;
 use crate::model::{Moment, size};
@@ -69,7 +69,7 @@ impl Site for Machine<'_> {
         let result = reserve::shrink(&Vec::from_iter(paths.iter().map(PathBuf::from)), bytes);
         let disk = paths.join(", ");
         match &result {
-            Ok(()) => deeds::acted(
+            Ok(()) => audit_records::acted(
                 Automatic::Reserve,
                 format!(
                     "cut the reserve on the disk of {disk} to {}, because that disk is about to be full",

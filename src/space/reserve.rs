@@ -20,7 +20,7 @@ use nix::fcntl::{FallocateFlags, OFlag, fallocate};
 
 use crate::checks::temporary;
 use crate::config::{Config, ReserveSize};
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::machine::deadline::Deadline;
 use crate::machine::disks::PROBE_FILE;
 use crate::model::Automatic;
@@ -149,7 +149,7 @@ fn make(directories: &[PathBuf], bytes: u64, found: Found) {
     let is_due = failed().get(home).is_none_or(|retry| retry.is_over());
     if is_due {
         let Err(error) = allocate(home, bytes) else {
-            deeds::acted(
+            audit_records::acted(
                 Automatic::Reserve,
                 format!("allocated a reserve of {} in {}", crate::model::size(bytes), home.display()),
             );

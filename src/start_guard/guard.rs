@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::checks::Finding;
 use crate::config::Config;
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::logs::entries::Journal;
 use crate::machine::atomic_write::{Durability, write_whole};
 use crate::machine::background::spawn;
@@ -20,7 +20,7 @@ use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::model::{ExitCause, Moment, Priority, Role, Signature};
 
-use super::copies::{Holdings, Tail, partition_name};
+use super::copies::{NodeInventory, Tail, partition_name};
 use super::disks::{self, Inventory};
 use super::evidence::{Known, Survey};
 use super::findings::{self, override_file};
@@ -86,7 +86,7 @@ impl StartGuard {
         let survey = survey(config, site, Purpose::Start { asks_cluster }, self.known(config), inquire)
             .with_unkept(|tail| tail.directory.as_ref().is_some_and(|directory| directory.exists()));
         self.learn(config, survey.known.clone());
-        let holdings = survey.holdings.clone();
+        let inventory = survey.inventory.clone();
         let now = self.now();
         let mut verdict = self.memory.judge(candidate, survey, begun, now);
         if let memory::Verdict::Go(permit) = &verdict
@@ -99,7 +99,7 @@ impl StartGuard {
         }
         let verdict = verdict.map(explain);
         if !matches!(verdict, Verdict::Go(_)) {
-            self.announce(config, &holdings);
+            self.announce(config, &inventory);
         }
         verdict
     }
@@ -108,12 +108,12 @@ impl StartGuard {
         Moment::from_origin(self.origin.get_or_insert_with(Instant::now).elapsed())
     }
 
-    fn announce(&mut self, config: &Config, holdings: &Holdings) {
+    fn announce(&mut self, config: &Config, inventory: &NodeInventory) {
         match &self.announcement {
-            Some(announcement) => announcement.update(config.this_node(), holdings),
-            None if *holdings == Holdings::default() => {}
+            Some(announcement) => announcement.update(config.this_node(), inventory),
+            None if *inventory == NodeInventory::default() => {}
             // Without a listener the others take this node for silent.
-            None => self.announcement = Announcement::open(config.this_node(), holdings).ok(),
+            None => self.announcement = Announcement::open(config.this_node(), inventory).ok(),
         }
     }
 
@@ -166,7 +166,7 @@ impl StartGuard {
     pub(crate) fn note_start(&mut self, config: &Config) -> Aftermath {
         let _ = fs::remove_file(override_file(config));
         let _ = fs::remove_file(file(config));
-        deeds::skipped_checks(Role::Kafka, &self.skipped);
+        audit_records::skipped_checks(Role::Kafka, &self.skipped);
         std::mem::take(self).aftermath
     }
 }

@@ -23,7 +23,7 @@ use crate::config::security::SecurityPhase;
 use crate::config::{Config, Listener, Node};
 use crate::model::{BrokerId, PartitionId, Role};
 
-use super::copies::{BatchHeader, Holdings, LogEnd};
+use super::copies::{BatchHeader, LogEnd, NodeInventory};
 use super::patience::{NoReply, Patience};
 use super::stand_in::{Message, StandIn};
 
@@ -32,7 +32,7 @@ pub(crate) enum Peer {
     /// A broker runs, but kafka-node cannot log in to it. Contains the reason.
     Closed(String),
     /// The supervisor has not started the broker.
-    Waiting(Holdings),
+    Waiting(NodeInventory),
     /// Contains the error.
     Silent(String),
 }
@@ -126,7 +126,7 @@ async fn ask_one(node: &Node, client: Option<BrokerClient>, limit: Duration) -> 
     };
     let text = reply.strip_prefix(greeting(node).as_bytes());
     match text.and_then(|text| serde_json::from_slice(text).ok()) {
-        Some(holdings) => Peer::Waiting(public(node, holdings)),
+        Some(inventory) => Peer::Waiting(public(node, inventory)),
         None if reply.is_empty() => Peer::Closed(denial),
         None => Peer::Silent(denial),
     }
@@ -141,10 +141,10 @@ fn greeting(node: &Node) -> String {
     format!("kafka-node: broker {} waits\n", node.broker)
 }
 
-fn public(node: &Node, holdings: Holdings) -> Holdings {
+fn public(node: &Node, inventory: NodeInventory) -> NodeInventory {
     let has_authorizer = node.properties.iter().any(|it| it.key == "authorizer.class.name" && !it.value.is_empty());
     let is_open = !has_authorizer && between_brokers(node).is_some_and(|listener| listener.protocol == "PLAINTEXT");
-    if is_open { holdings } else { Holdings { ends: BTreeMap::new(), ..holdings } }
+    if is_open { inventory } else { NodeInventory { ends: BTreeMap::new(), ..inventory } }
 }
 
 /// The header of the batch with `offset` in a running broker's replica; `None` if its disk has no such batch.
@@ -173,7 +173,7 @@ pub(crate) async fn end_with_epoch(
     Ok(LogEnd { epoch: last.map_or(LogEnd::EMPTY.epoch, |header| header.end.epoch), offset })
 }
 
-/// Tells other nodes the [`Holdings`] of this one, on the port of its broker.
+/// Tells other nodes the [`NodeInventory`] of this one, on the port of its broker.
 #[derive(Debug)]
 pub(super) struct Announcement {
     pub stand_in: StandIn,
@@ -182,14 +182,14 @@ pub(super) struct Announcement {
 
 impl Announcement {
     /// Blocks while it resolves names.
-    pub(super) fn open(node: &Node, holdings: &Holdings) -> io::Result<Announcement> {
+    pub(super) fn open(node: &Node, inventory: &NodeInventory) -> io::Result<Announcement> {
         let listener = between_brokers(node).ok_or(io::ErrorKind::AddrNotAvailable)?;
         let address_of = |host: &str| resolve(host).ok().and_then(|all| first(&all));
         let mut address = address_of(&listener.bind.host).ok_or(io::ErrorKind::AddrNotAvailable)?;
         if address.is_unspecified() && address_of(&listener.advertised.host).is_some_and(|it| it.is_ipv6()) {
             address = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         }
-        let reply = Arc::new(Mutex::new(Announcement::text(node, holdings)));
+        let reply = Arc::new(Mutex::new(Announcement::text(node, inventory)));
         let current = Arc::clone(&reply);
         let answer = move |message: Message<'_>| match message.bytes {
             [] => Arc::clone(&current.lock().unwrap_or_else(PoisonError::into_inner)),
@@ -198,12 +198,12 @@ impl Announcement {
         Ok(Announcement { stand_in: StandIn::open(address, listener.bind.port, None, answer)?, reply })
     }
 
-    pub(super) fn update(&self, node: &Node, holdings: &Holdings) {
-        *self.reply.lock().unwrap_or_else(PoisonError::into_inner) = Announcement::text(node, holdings);
+    pub(super) fn update(&self, node: &Node, inventory: &NodeInventory) {
+        *self.reply.lock().unwrap_or_else(PoisonError::into_inner) = Announcement::text(node, inventory);
     }
 
-    fn text(node: &Node, holdings: &Holdings) -> Arc<[u8]> {
-        let json = serde_json::to_string(&public(node, holdings.clone())).unwrap_or_default();
+    fn text(node: &Node, inventory: &NodeInventory) -> Arc<[u8]> {
+        let json = serde_json::to_string(&public(node, inventory.clone())).unwrap_or_default();
         (greeting(node) + &json).into_bytes().into()
     }
 }

@@ -20,7 +20,7 @@ use crate::machine::deadline::Deadline;
 use crate::model::{BrokerId, DirectoryId, Moment, PartitionId, Role, Version};
 use crate::plan::{Plan, metadata_dir};
 
-use super::copies::{BatchHeader, Holdings, LogEnd, PartitionState};
+use super::copies::{BatchHeader, LogEnd, NodeInventory, PartitionState};
 use super::disks::{Inventory, LogDirectories};
 use super::evidence::{
     self, Assigned, Comparison, Condition, Known, LastEpochs, OwnDisks, PEER_LIMIT, ROUTINE_LIMIT, Returned,
@@ -77,7 +77,7 @@ pub struct Site {
     is_last_copy: bool,
     /// See [`committed_after`].
     leaders_resign: bool,
-    /// See [`Holdings::behind_since`].
+    /// See [`NodeInventory::behind_since`].
     behind_since: Option<u64>,
     /// See [`Standing::is_cut`].
     is_cut: bool,
@@ -126,14 +126,14 @@ pub(crate) fn inquire_directly(config: &Config, inquiry: Inquiry) -> Result<Repo
             let moved = config.clone();
             let own = spawn(move || {
                 site.directories.usable.retain(|directory| directory.is_dir());
-                NodeData::read(&moved, &site).map(|node| node.holdings).unwrap_or_default()
+                NodeData::read(&moved, &site).map(|node| node.shared_inventory).unwrap_or_default()
             });
             let mut all = witnesses::ask_others(&config, &new, asks_running, &mut patience).await;
-            let holdings = own.wait(patience.deadline.max(Deadline::after(ROUTINE_LIMIT))).unwrap_or_else(|| {
+            let inventory = own.wait(patience.deadline.max(Deadline::after(ROUTINE_LIMIT))).unwrap_or_else(|| {
                 patience.skip("the disks of this node's broker were not read in time".to_owned());
-                Holdings::default()
+                NodeInventory::default()
             });
-            all.insert(0, Testimony { node: config.this_node().name.clone(), holdings });
+            all.insert(0, Testimony { node: config.this_node().name.clone(), inventory });
             Ok(Report::Witnesses { all, skipped: patience.skipped })
         }
         Inquiry::Resignation { controller } => {
@@ -149,17 +149,17 @@ struct NodeData {
     inventory: Inventory,
     /// A copy that cannot be read counts as none: Kafka reports that itself.
     copy: Option<MetadataCopy>,
-    holdings: Holdings,
+    shared_inventory: NodeInventory,
 }
 
 impl NodeData {
     fn read(config: &Config, site: &Site) -> Result<NodeData, String> {
         let inventory = Inventory::read(&site.directories, &config.paths.state_dir).map_err(|it| it.to_string())?;
         let copy = site.metadata.as_ref().and_then(|path| metadata::read_copy(path).ok()?);
-        let mut node = NodeData { inventory, copy, holdings: Holdings::default() };
+        let mut node = NodeData { inventory, copy, shared_inventory: NodeInventory::default() };
         let has_controller = config.this_node().roles.controller;
         let controller = has_controller.then(|| segments::log_end(&start_facts::controller_log(config)).ok()).flatten();
-        node.holdings = Holdings {
+        node.shared_inventory = NodeInventory {
             has_partitions: node.inventory.has_partitions(),
             committed: node.last_committed_change(config, site).map(|header| header.end),
             // A log that begins with a snapshot and has no batch yet does not show its epoch.
@@ -194,7 +194,7 @@ async fn survey(
         has_dropped_directory: site.directories.is_any_dropped(),
         expected: node.copy.as_ref().map(|copy| copy.image.partitions_of(broker, elects_unclean_by_default(config))),
         is_cut: site.is_cut,
-        holdings: node.holdings.clone(),
+        inventory: node.shared_inventory.clone(),
     };
     let patience = Patience::of(Duration::ZERO);
     let mut sources = NodeSources { config, site, node, origin: Instant::now(), quorum: None, patience, is_forecast };
@@ -296,7 +296,7 @@ impl Sources for NodeSources<'_> {
     async fn ask_returned(&mut self, brokers: &BTreeSet<BrokerId>) -> Returned {
         let mut returned = Returned::default();
         for (broker, peer) in peers::ask_patiently(self.config, brokers, PEER_LIMIT, &mut self.patience).await {
-            if let Peer::Waiting(Holdings { behind_since: Some(mark), .. }) = peer {
+            if let Peer::Waiting(NodeInventory { behind_since: Some(mark), .. }) = peer {
                 returned.marks.insert(broker, mark);
             } else if peer.surely_runs(self.config) {
                 returned.running.insert(broker);
@@ -360,7 +360,7 @@ async fn ask_other_replicas(config: &Config, lost: &mut [&mut LostReplica], pati
         for replica in lost.iter_mut().filter(|it| it.state.replicas.contains(&broker)) {
             let partition = &replica.state.id;
             let end = match (&mut peer, offsets.get(partition)) {
-                (Peer::Waiting(holdings), _) => holdings.end_of(partition),
+                (Peer::Waiting(inventory), _) => inventory.end_of(partition),
                 // Any record is more than none, so the epoch is not needed.
                 (Peer::Running(_), Some(Ok(offset))) if replica.left == LogEnd::EMPTY => {
                     Some(LogEnd { offset: *offset, ..LogEnd::EMPTY })

@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::model::{BrokerId, NodeName, Role};
 use crate::plan::Plan;
 
-use super::copies::Holdings;
+use super::copies::NodeInventory;
 use super::members::{Witness, seed};
 use super::patience::Patience;
 use super::peers::{self, Peer};
@@ -25,7 +25,8 @@ const PEER_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Testimony {
     pub(super) node: NodeName,
-    pub(super) holdings: Holdings,
+    #[serde(rename = "holdings")]
+    pub(super) inventory: NodeInventory,
 }
 
 /// The nodes whose brokers have more than a quorum of the members `with_data` would. The brokers in `new` are known to
@@ -47,10 +48,10 @@ pub(crate) fn contradicting(
         Err(error) => (Vec::new(), vec![format!("the brokers were not asked what they have: {error}")]),
     };
     patience.skipped.extend(skipped);
-    let log_end = |member: &NodeName| all.iter().find(|it| it.node == *member)?.holdings.controller;
+    let log_end = |member: &NodeName| all.iter().find(|it| it.node == *member)?.inventory.controller;
     let Some(seed) = seed(&with_data.iter().map(log_end).collect::<Vec<_>>()) else { return Vec::new() };
-    let contradicts = |Testimony { holdings, .. }: &Testimony| {
-        Witness { has_partitions: holdings.has_partitions, committed: holdings.committed }.contradicts(seed)
+    let contradicts = |Testimony { inventory, .. }: &Testimony| {
+        Witness { has_partitions: inventory.has_partitions, committed: inventory.committed }.contradicts(seed)
     };
     all.into_iter().filter(contradicts).map(|testimony| testimony.node).collect()
 }
@@ -68,8 +69,8 @@ pub(super) async fn ask_others(
     let mut peers = peers::ask_patiently(config, &brokers, PEER_LIMIT, patience).await;
     let mut all = Vec::new();
     for node in others() {
-        let holdings = match peers.remove(&node.broker) {
-            Some(Peer::Waiting(holdings)) => holdings,
+        let inventory = match peers.remove(&node.broker) {
+            Some(Peer::Waiting(inventory)) => inventory,
             // A broker keeps running without a quorum, with the metadata that it had.
             Some(Peer::Running(mut client)) if asks_running => {
                 let Ok(cluster) = client.metadata(None, patience.deadline.left().max(PEER_LIMIT * 2)).await else {
@@ -77,11 +78,11 @@ pub(super) async fn ask_others(
                     continue;
                 };
                 let is_ours = config.cluster_id().is_none_or(|id| cluster.id.as_deref() == Some(id));
-                Holdings { has_partitions: is_ours && !cluster.topics.is_empty(), ..Holdings::default() }
+                NodeInventory { has_partitions: is_ours && !cluster.topics.is_empty(), ..NodeInventory::default() }
             }
             Some(Peer::Running(_) | Peer::Closed(_) | Peer::Silent(_)) | None => continue,
         };
-        all.push(Testimony { node: node.name.clone(), holdings });
+        all.push(Testimony { node: node.name.clone(), inventory });
     }
     all
 }

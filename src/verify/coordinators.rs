@@ -7,7 +7,7 @@ use crate::checks::Weight;
 use crate::client::kafka::broker::KafkaError;
 use crate::client::kafka::groups::name_for_partition;
 use crate::client::kafka::requests::Reason;
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::model::PartitionSeen;
 
 use super::{Failure, PATIENCE, Verifier};
@@ -24,7 +24,7 @@ impl Verifier<'_> {
         self.each_partition(OFFSETS, "groups", "a consumer group commits and reads an offset", topic).await;
         self.each_partition(TRANSACTIONS, "transactions", "the coordinator of transactions works", topic).await;
         self.stage = "looking for hanging transactions";
-        for found in standstill::find(self.config, Scope::Transactions).await {
+        for found in stall::find(self.config, Scope::Transactions).await {
             let text = format!("{}; {}", found.text, found.remedy);
             match found.weight {
                 Weight::Warn => _ = self.check("not-hanging", "no transaction hangs", Err::<(), _>(text)),

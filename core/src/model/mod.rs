@@ -24,6 +24,7 @@ macro_rules! words {
 }
 
 mod absence;
+mod audit_record;
 mod automatic;
 mod awaited;
 mod batch;
@@ -31,7 +32,6 @@ mod change;
 mod cluster_state;
 mod code;
 pub mod controllers;
-mod deed;
 mod denial;
 mod disk_times;
 pub mod documents;

@@ -201,7 +201,7 @@ fn avoid_2_6(protocol: &InterBroker) -> InterBroker {
 /// Whether the release has the bug KAFKA-13972: `ReplicaManager.stopReplicas` ignores a request with the epoch that it
 /// already knows. This concerns 2.6.0 to 3.4.0 (fixed in 3.4.1 and 3.5.0). With protocol 2.6 or later, a broker that
 /// shuts down receives such requests, and acks=all writes to its partitions can wait for `replica.lag.time.max.ms`.
-pub fn has_standstill(release: &str) -> bool {
+pub fn has_roll_stall(release: &str) -> bool {
     (Version::new(&[2, 6])..Version::new(&[3, 4, 1])).contains(&Version::by_fixes(release))
 }
 

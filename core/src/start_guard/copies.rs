@@ -87,7 +87,7 @@ pub struct PartitionState {
 ///
 /// Nodes of all versions share the fields, so new ones must be optional.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct NodeInventory {
     /// A log directory has a partition.
     pub has_partitions: bool,
     /// The last change in the broker's copy of the KRaft metadata that a quorum has certainly committed.
@@ -100,7 +100,7 @@ pub struct Holdings {
     pub behind_since: Option<u64>,
 }
 
-impl Holdings {
+impl NodeInventory {
     pub fn note_end(&mut self, (topic, index): &PartitionId, end: LogEnd) {
         self.ends.entry(topic.clone()).or_default().insert(*index, end);
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{BrokerId, DirectoryId, Moment, PartitionId};
 
-use super::copies::{Holdings, LogEnd, PartitionState, Tail};
+use super::copies::{LogEnd, NodeInventory, PartitionState, Tail};
 use super::marks::{self, Ranks};
 use super::start::{ClusterView, LostReplica, Suspicion};
 
@@ -74,7 +74,8 @@ pub struct Survey {
     pub cluster: ClusterView,
     #[serde(default)]
     pub is_leader_deserted: bool,
-    pub holdings: Holdings,
+    #[serde(rename = "holdings")]
+    pub inventory: NodeInventory,
     pub known: Known,
     /// The acknowledged records that the broker will truncate.
     pub tails: Vec<Tail>,
@@ -113,7 +114,7 @@ impl Survey {
             disks,
             cluster: ClusterView::NoQuorum,
             is_leader_deserted: false,
-            holdings: Holdings::default(),
+            inventory: NodeInventory::default(),
             known,
             tails: Vec::new(),
             unsearched: 0,
@@ -145,7 +146,7 @@ pub struct OwnDisks {
     pub expected: Option<Vec<PartitionState>>,
     /// See [`marks::Standing::is_cut`].
     pub is_cut: bool,
-    pub holdings: Holdings,
+    pub inventory: NodeInventory,
 }
 
 /// What has become of a replica that the metadata assigns to this broker.
@@ -182,7 +183,7 @@ pub struct Comparison {
 /// What other nodes show after a power cut.
 #[derive(Debug, Default)]
 pub struct Returned {
-    /// The [`Holdings::behind_since`] of the brokers that wait, and have one.
+    /// The [`NodeInventory::behind_since`] of the brokers that wait, and have one.
     pub marks: BTreeMap<BrokerId, u64>,
     pub running: BTreeSet<BrokerId>,
 }
@@ -222,7 +223,7 @@ pub trait Sources {
 }
 
 pub async fn survey(sources: &mut impl Sources, own: OwnDisks, known: Known, asks_cluster: bool) -> Survey {
-    let found = Survey { holdings: own.holdings.clone(), ..Survey::of_disks(own.suspicion, known) };
+    let found = Survey { inventory: own.inventory.clone(), ..Survey::of_disks(own.suspicion, known) };
     let mut surveyor =
         Surveyor { sources, broker: own.broker, is_combined: own.is_combined, is_cut: own.is_cut, found };
     surveyor.judge_disks(&own);
@@ -260,7 +261,7 @@ impl<S: Sources> Surveyor<'_, S> {
                 Some(expected) if self.may_lack_any(expected) => self.found.suspect(Suspicion::Uncreated),
                 Some(_) => {}
             }
-        } else if !own.holdings.has_partitions {
+        } else if !own.inventory.has_partitions {
             // A broker that has never registered leaves its checkpoint files too.
             self.found.suspect(Suspicion::Blank);
         }
@@ -271,7 +272,7 @@ impl<S: Sources> Surveyor<'_, S> {
         if self.is_cut
             && let Some(expected) = &own.expected
         {
-            self.found.fresher = self.ranks(expected).preferred(own.holdings.behind_since.is_some());
+            self.found.fresher = self.ranks(expected).preferred(own.inventory.behind_since.is_some());
         }
     }
 
@@ -352,7 +353,7 @@ impl<S: Sources> Surveyor<'_, S> {
             };
             if let Some(left) = left {
                 replica.left = left;
-                self.found.holdings.note_end(&state.id, left);
+                self.found.inventory.note_end(&state.id, left);
             }
             lost.push(replica);
         }
@@ -381,8 +382,8 @@ impl<S: Sources> Surveyor<'_, S> {
         // The broker may have to wait, and `recover` must not pass over its whole replicas meanwhile.
         let deadline = self.sources.now() + STEP_LIMIT;
         for state in partitions.iter().filter(|it| it.leader.is_none()).take_while(|_| self.sources.now() < deadline) {
-            if let Some(end) = self.found.holdings.end_of(&state.id).or_else(|| self.sources.end(&state.id)) {
-                self.found.holdings.note_end(&state.id, end);
+            if let Some(end) = self.found.inventory.end_of(&state.id).or_else(|| self.sources.end(&state.id)) {
+                self.found.inventory.note_end(&state.id, end);
             }
         }
     }
@@ -392,7 +393,7 @@ impl<S: Sources> Surveyor<'_, S> {
             return;
         }
         let ranks = self.ranks(partitions);
-        let own = self.found.holdings.behind_since;
+        let own = self.found.inventory.behind_since;
         let mut preferred = ranks.preferred(own.is_some());
         // A combined JVM would need a restart for this wait, and gains nothing: with KRaft, Kafka has chosen the leaders
         // of clean elections before it lets the broker register.
@@ -482,7 +483,7 @@ mod tests {
                         .collect(),
                 ),
                 is_cut: false,
-                holdings: Holdings::default(),
+                inventory: NodeInventory::default(),
             };
             match pin!(survey(self, own, Known::default(), asks_cluster)).poll(&mut Context::from_waker(Waker::noop()))
             {

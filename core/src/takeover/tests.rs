@@ -513,7 +513,7 @@ fn a_repeated_takeover_stops_nothing() {
 }
 
 #[test]
-fn the_deeds_are_shown_as_one_would_type_them() {
+fn the_effects_are_shown_as_one_would_type_them() {
     let lines = |steps: Vec<Step>| steps.iter().map(Step::to_string).collect::<Vec<_>>();
     let block = "kafka-node.conf: ConditionPathExists=!/etc/systemd/system/multi-user.target.wants/kafka-node.service, \
                  After=kafka-node.service";

@@ -14,7 +14,7 @@ use terminal_size::terminal_size_of;
 use crate::cluster::documents::presence::OnlineNode;
 use crate::cluster::store::{REQUEST_TIMEOUT, Store, StoreError};
 use crate::config::Config;
-use crate::diagnosis::standstill::{self, Scope};
+use crate::diagnosis::stall::{self, Scope};
 use crate::machine::deadline::{Deadline, poll_forever};
 use crate::report::progress::WorkProgress;
 use crate::report::progress::events::Events;
@@ -71,7 +71,7 @@ impl Screen {
         let mut searches = BTreeMap::new();
         let each = async || {
             if next_search.is_over() && !self.is_silent {
-                let mut causes = standstill::find(config, Scope::Replicas).await;
+                let mut causes = stall::find(config, Scope::Replicas).await;
                 causes.sort_by_key(|cause| cause.code);
                 causes.dedup_by_key(|cause| cause.code);
                 searches.retain(|code, _| causes.iter().any(|cause| cause.code == *code));

@@ -35,7 +35,7 @@ use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::{quorum_proof, srvr};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, Node};
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::machine::background::{block_on, spawn, spawn_blocking};
 use crate::machine::deadline::Deadline;
 use crate::machine::host::HostRoot;
@@ -91,7 +91,7 @@ impl EmptyMember {
         let admission = self.decide(plan, role, format, inquire, &mut patience);
         let admission = admission.unwrap_or_else(|it| Admission::Wait(unformatted(it)));
         if !matches!(admission, Admission::Wait(_)) {
-            deeds::skipped_checks(role, &patience.skipped);
+            audit_records::skipped_checks(role, &patience.skipped);
             *self = EmptyMember::default();
         }
         admission

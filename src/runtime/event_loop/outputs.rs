@@ -9,7 +9,7 @@ use kafka_node_core::node::{Job, Output, Reading, SpaceRound};
 use crate::cluster::store::REQUEST_TIMEOUT;
 use crate::cluster::store::topic_settings::PRESENCE_TOPIC;
 use crate::config::{Config, load_texts};
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::model::Automatic;
 use crate::model::Priority;
 use crate::recover::min_insync::is_lowered;
@@ -93,7 +93,7 @@ impl EventLoop {
             Job::MovePresenceLeader => self.jobs.run(kind, move |_| match child.ask(Request::Resign) {
                 Ok(Some(broker)) => {
                     let text = format!("broker {broker} now leads {PRESENCE_TOPIC}, because this node is slow");
-                    deeds::acted(Automatic::MovePresenceLeader, text);
+                    audit_records::acted(Automatic::MovePresenceLeader, text);
                 }
                 Ok(None) => {}
                 Err(error) => tracing::warn!("cannot move the leader of {PRESENCE_TOPIC} from this slow node: {error}"),

@@ -40,7 +40,8 @@ impl EventLoop {
         report.figures.at = rfc3339_millis(SystemTime::now());
         report.watchdog = self.watchdog.report(self.node.switches(), &view.watchdog.exhausted);
         let spent = self.watchdog.spent();
-        report.actions = actions::reports(&self.plan.config, self.node.switches(), &spent, &self.reporter.last_deeds());
+        report.actions =
+            actions::reports(&self.plan.config, self.node.switches(), &spent, &self.reporter.last_audit_records());
         report.figures.peers = peers.collect();
         report.figures.partitions = view.partitions;
         report.figures.partitions_age_millis = u64::try_from(view.partitions_age.as_millis()).unwrap_or(u64::MAX);

@@ -5,7 +5,7 @@ use std::fs;
 use kafka_node::config::Config;
 use kafka_node::machine::host::{self, HostRoot};
 use kafka_node::model::Role;
-use kafka_node::plan::inter_broker::{has_standstill, planned};
+use kafka_node::plan::inter_broker::{has_roll_stall, planned};
 use kafka_node::plan::{Plan, make};
 
 use crate::builder::{THREE_NODES, facts, read};
@@ -38,7 +38,7 @@ fn a_release_of_confluent_starts_like_its_kafka() {
                 service.args.iter().map(|arg| arg.text.as_str()).chain(files).filter(|line| !line.starts_with('#'))
             });
             let lines: Vec<String> = lines.map(str::to_owned).collect();
-            (planned(&plan).map(|run| run.protocol), has_standstill(release), lines)
+            (planned(&plan).map(|run| run.protocol), has_roll_stall(release), lines)
         });
         assert_eq!(ours, theirs, "{confluent}");
     }

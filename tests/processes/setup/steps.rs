@@ -66,7 +66,7 @@ fn a_bare_machine_is_made_ready_and_a_second_run_changes_nothing() {
 
     // The command must run exactly what it showed.
     let below = dir.path().display().to_string();
-    let commands = run.said.iter().flat_map(|deed| deed.lines()).filter_map(|line| line.strip_prefix("$ "));
+    let commands = run.said.iter().flat_map(|action| action.lines()).filter_map(|line| line.strip_prefix("$ "));
     let shown: Vec<String> = commands.map(|line| line.replace(&below, "").replace('\'', "")).collect();
     let ran: Vec<String> = fakes.changes().iter().map(|call| call.replace(&below, "")).collect();
     assert_eq!(shown, ran);
@@ -92,7 +92,11 @@ fn user_and_group_are_made_where_they_are_missing() {
         run.all_changed();
         let made = [passwd.is_empty().then_some("useradd"), group.is_empty().then_some("groupadd")];
         for program in made.into_iter().flatten() {
-            assert!(run.said.iter().any(|deed| deed.starts_with(&format!("$ {program} --system"))), "{:?}", run.said);
+            assert!(
+                run.said.iter().any(|action| action.starts_with(&format!("$ {program} --system"))),
+                "{:?}",
+                run.said
+            );
         }
         let again = set_up(&config(""), &Request::default(), &root, &mut Fakes::new(&root));
         assert_eq!(again.done, []);

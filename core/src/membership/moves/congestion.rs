@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::hindrance::Cause;
+use super::blocker::Cause;
 use super::portion::keep_within;
 use super::selection::{Lane, lanes};
 use super::{Observed, PartitionId, Transfer};
@@ -44,8 +44,8 @@ impl Congestion {
             it.partition(observed).is_some_and(|of| !it.receivers().iter().any(|id| of.in_sync.contains(id)))
         };
         let is_behind = |it: &Transfer| {
-            let hindrance = it.cannot_end(observed).filter(|_| is_copying(it));
-            hindrance.is_some_and(|by| by.cause == Cause::Behind && it.receivers().contains(&by.broker))
+            let blocker = it.cannot_end(observed).filter(|_| is_copying(it));
+            blocker.is_some_and(|by| by.cause == Cause::Behind && it.receivers().contains(&by.broker))
         };
         let copied = |it: &Transfer| -> u64 {
             it.receivers().iter().filter_map(|id| observed.sizes.get(&(it.id().clone(), *id))).sum()

@@ -19,8 +19,8 @@ use crate::model::settings::Alteration;
 use crate::model::{BrokerId, MoveProgress};
 use crate::workflow::Round;
 
+use super::blocker::{Blocker, Cause};
 use super::evening::{overfilled_target, reason_to_stop};
-use super::hindrance::{Cause, Hindrance};
 use super::{Moving, Observed, PartitionId, Scope, Transfer, Values};
 
 /// Elections take place a few at a time, so their number limits the length of a round.
@@ -158,7 +158,7 @@ pub fn decide(
 
 /// What a round waits for.
 enum Wait {
-    Move(Hindrance),
+    Move(Blocker),
     Other(String),
 }
 
@@ -197,10 +197,9 @@ impl Decider<'_> {
 
     /// The reason for an operator. Notes for the progress whether replicas are copied meanwhile.
     fn take_wait(&mut self) -> Option<String> {
-        self.next.memory.waits_for_copy =
-            matches!(self.waits, Some(Wait::Move(Hindrance { cause: Cause::Behind, .. })));
+        self.next.memory.waits_for_copy = matches!(self.waits, Some(Wait::Move(Blocker { cause: Cause::Behind, .. })));
         self.waits.take().map(|wait| match wait {
-            Wait::Move(hindrance) => hindrance.to_string(),
+            Wait::Move(blocker) => blocker.to_string(),
             Wait::Other(reason) => reason,
         })
     }

@@ -9,7 +9,7 @@ use crate::model::settings::{Alteration, Resource};
 use crate::model::{BrokerId, Objection};
 
 use super::batch::Phase;
-use super::hindrance::Cause;
+use super::blocker::Cause;
 use super::throttles::{claim, throttles};
 use super::{Key, Moving, Observed, Transfer, Values};
 

@@ -1,8 +1,8 @@
-//! Why a replica that is not in sync will not get there by waiting. `hindrance` asks the same for the moves of `apply`.
+//! Why a replica that is not in sync will not get there by waiting. `blocker` asks the same for the moves of `apply`.
 
 use crate::model::{BrokerId, PartitionId};
 
-use super::hindrance::Cause;
+use super::blocker::Cause;
 
 /// What is known about a replica that is not in sync.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 //! the effects. A round may be interrupted after any effect, and another node may do the next one.
 
 mod batch;
+mod blocker;
 mod congestion;
 mod decision;
 mod evening;
 mod feasibility;
-mod hindrance;
 pub mod lag;
 mod portion;
 mod progress;
@@ -19,11 +19,11 @@ mod state;
 mod throttles;
 
 pub use batch::{Transfer, running};
+pub use blocker::Cause;
 pub use decision::{Decision, Effect, Mode, decide};
 pub use evening::Evening;
 pub(crate) use feasibility::named;
 pub use feasibility::{Facts, Feasibility, judge, trial_throttles};
-pub use hindrance::Cause;
 pub use progress::Meter;
 pub use round_timing::{PlanLimit, RoundTiming, Scope, WHOLE_CLUSTER};
 pub use stalls::Stalls;

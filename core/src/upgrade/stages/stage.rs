@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{Migration, MigrationPhase, Release, RollVerb, Version};
 use crate::plan::features::{UNREADABLE_OFFSETS, reads_offsets_of_kafka_4};
-use crate::plan::inter_broker::{ClusterProtocol, InterBroker, has_standstill};
+use crate::plan::inter_broker::{ClusterProtocol, InterBroker, has_roll_stall};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -152,7 +152,7 @@ pub fn target(kafka: &str, nodes: &[Release]) -> Release {
     let own = used.as_ref().and_then(|_| ClusterProtocol::default().for_release(kafka));
     let protocol = if nodes.iter().any(|runs| Version::of(&runs.kafka) > Version::of(kafka)) {
         used.min(own)
-    } else if has_standstill(kafka) {
+    } else if has_roll_stall(kafka) {
         used // with this release a newer protocol does more harm than good
     } else {
         own.max(used)

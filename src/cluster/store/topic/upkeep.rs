@@ -14,7 +14,7 @@ use crate::cluster::store::topic_settings::{
     COMMON, MIN_IN_SYNC, REPLICAS, SMALL, denies_others, expiry_of_presences, may_create_presence_topic, missing,
     of_documents, wanted_replicas,
 };
-use crate::logs::deeds;
+use crate::logs::audit_records;
 use crate::machine::deadline::Deadline;
 use crate::model::{ActionMode, Automatic};
 
@@ -42,7 +42,7 @@ pub(super) async fn create_documents(leaders: &Leaders<'_>) -> StoreError {
         }
         Err(error) if !error.is(Reason::TopicAlreadyExists) => error.into(),
         Ok(()) => {
-            deeds::acted(Automatic::CreateTopic, format!("created the topic {TOPIC} for the shared documents"));
+            audit_records::acted(Automatic::CreateTopic, format!("created the topic {TOPIC} for the shared documents"));
             StoreError::Conflict
         }
         Err(_) => StoreError::Conflict,
@@ -67,7 +67,7 @@ async fn create(client: &mut BrokerClient, topic: NewTopic<'_>, deadline: Deadli
 pub(super) async fn maintain(leaders: &Leaders<'_>, mode: ActionMode) -> Result<Duration, KafkaError> {
     let (config, deadline, mut client) = (&leaders.route.config, leaders.deadline, leaders.any());
     if denies_others(config) && mode == ActionMode::Reports {
-        deeds::would_act(Automatic::MaintainTopics, format!("deny all other users access to {TOPIC}"));
+        audit_records::would_act(Automatic::MaintainTopics, format!("deny all other users access to {TOPIC}"));
     } else if denies_others(config) {
         match client.deny_all(TOPIC, deadline.left()).await {
             Err(error) if error.is_refusal() => tracing::warn!("cannot protect the topic {TOPIC}: {error}"),
@@ -101,13 +101,13 @@ pub(super) async fn maintain(leaders: &Leaders<'_>, mode: ActionMode) -> Result<
             }
         }
     } else if is_wanted && mode == ActionMode::Reports {
-        deeds::would_act(Automatic::MaintainTopics, format!("create the topic {PRESENCE_TOPIC}"));
+        audit_records::would_act(Automatic::MaintainTopics, format!("create the topic {PRESENCE_TOPIC}"));
     } else if is_wanted {
         let configs = [(MIN_IN_SYNC, stored.get(MIN_IN_SYNC).map_or("2", String::as_str))];
         let topic = NewTopic { name: PRESENCE_TOPIC, partitions: 1, replicas: replicas as i16, configs: &configs };
         match create(&mut client, topic, deadline).await {
             Ok(()) => {
-                deeds::acted(
+                audit_records::acted(
                     Automatic::MaintainTopics,
                     format!("created the topic {PRESENCE_TOPIC} for the states of the nodes"),
                 );
@@ -139,12 +139,12 @@ async fn add(
     }
     let added = values.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ");
     if mode == ActionMode::Reports {
-        deeds::would_act(Automatic::MaintainTopics, format!("add {added} to the topic {topic}"));
+        audit_records::would_act(Automatic::MaintainTopics, format!("add {added} to the topic {topic}"));
         return Ok(());
     }
     let values = values.into_iter().map(|(key, value)| (key, Some(value))).collect();
     match client.alter(&[Alteration { resource: Resource::Topic(topic.to_owned()), values }], deadline.left()).await {
-        Ok(()) => deeds::acted(
+        Ok(()) => audit_records::acted(
             Automatic::MaintainTopics,
             format!("the topic {topic} now has {added}, so that it stays small and safe"),
         ),

@@ -8,7 +8,7 @@ use kafka_node_core::model::controllers::QuorumSeen;
 use kafka_node_core::model::{BrokerId, DirectoryId, PreflightOutcome, Role, Voter, WaitReason};
 use kafka_node_core::node::Input;
 use kafka_node_core::recover::election::{Choice, Leaderless};
-use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
+use kafka_node_core::start_guard::copies::{LogEnd, NodeInventory, PartitionState};
 use kafka_node_core::start_guard::evidence::{Known, Survey};
 use kafka_node_core::start_guard::members::{Claim, EmptyStart, Seed, Witness, seed, start_among};
 use kafka_node_core::start_guard::memory::{Candidate, Hold, Memory, Permit, Verdict};
@@ -50,7 +50,7 @@ pub struct Guard {
     /// Why the broker is held back.
     pub danger: Option<Danger>,
     /// What the supervisor tells other nodes meanwhile.
-    pub holdings: Holdings,
+    pub inventory: NodeInventory,
     pub is_overridden: bool,
     memory: Option<Memory>,
     /// For an invariant: the last survey that could read the metadata found a danger.
@@ -132,7 +132,7 @@ impl World {
         let it = &mut self.hosts[node];
         it.machine.state.known = survey.known.clone();
         it.was_misled |= newer.is_some() && survey.is_leader_deserted;
-        (it.guard.holdings, it.guard.danger, it.guard.newer) = (survey.holdings.clone(), None, newer);
+        (it.guard.inventory, it.guard.danger, it.guard.newer) = (survey.inventory.clone(), None, newer);
         if matches!(survey.cluster, ClusterView::Read(_) | ClusterView::Older) {
             let is_proof =
                 |hold: &Hold| !matches!(hold.danger, Danger::NoQuorum | Danger::Behind(_) | Danger::BehindByOwnCopy(_));
@@ -198,13 +198,13 @@ impl World {
         if self.serves(node) {
             return Some(self.hosts[node].machine.end(state.id.1 as usize));
         }
-        self.hosts[node].guard.holdings.end_of(&state.id).filter(|_| self.tells(node, asker))
+        self.hosts[node].guard.inventory.end_of(&state.id).filter(|_| self.tells(node, asker))
     }
 
     /// Since when `node` is behind, if its broker waits. A secured node tells that too.
     pub fn told_mark(&self, node: usize) -> Option<u64> {
         let it = &self.hosts[node];
-        it.guard.holdings.behind_since.filter(|_| it.process.is_some() && it.broker.is_none())
+        it.guard.inventory.behind_since.filter(|_| it.process.is_some() && it.broker.is_none())
     }
 
     /// Whether the supervisor of `node`, whose broker waits, answers `asker`.

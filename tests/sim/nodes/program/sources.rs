@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kafka_node_core::model::{BrokerId, DirectoryId, Moment, PartitionId};
-use kafka_node_core::start_guard::copies::{Holdings, LogEnd, PartitionState};
+use kafka_node_core::start_guard::copies::{LogEnd, NodeInventory, PartitionState};
 use kafka_node_core::start_guard::evidence::{
     Assigned, Comparison, Condition, LastEpochs, OwnDisks, Returned, Sources, Survey, survey,
 };
@@ -88,10 +88,10 @@ impl Models<'_> {
             has_dropped_directory: false,
             expected: copy.map(|copy| self.partitions(&copy.last.image)),
             is_cut: self.world.standing(self.node).is_cut(),
-            holdings: Holdings {
+            inventory: NodeInventory {
                 has_partitions: machine.has_partitions(),
                 behind_since: self.world.standing(self.node).behind_since(),
-                ..Holdings::default()
+                ..NodeInventory::default()
             },
         }
     }

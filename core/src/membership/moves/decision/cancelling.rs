@@ -2,7 +2,7 @@
 //! given them up.
 
 use crate::membership::moves::batch::set;
-use crate::membership::moves::hindrance::Cause;
+use crate::membership::moves::blocker::Cause;
 use crate::membership::moves::selection::BATCH_SECONDS;
 use crate::membership::moves::throttles::is_cordoned;
 use crate::membership::moves::{Key, Transfer};
@@ -45,8 +45,8 @@ impl Decider<'_> {
 
     /// A broker that does not respond may only be slow, so its replica must be behind too.
     fn is_stuck(&self, transfer: &Transfer) -> bool {
-        let hindrance = transfer.cannot_end(self.observed);
-        hindrance.is_some_and(|it| it.cause != Cause::Silent || self.observed.behind.contains(&it.broker))
+        let blocker = transfer.cannot_end(self.observed);
+        blocker.is_some_and(|it| it.cause != Cause::Silent || self.observed.behind.contains(&it.broker))
     }
 
     /// Whether a new replica is in sync, and the old ones alone would leave the partition with too few in sync.

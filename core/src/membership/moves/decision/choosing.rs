@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::cluster::documents::json::MAX_SIZE;
 use crate::membership::moves::batch::{Phase, strays};
-use crate::membership::moves::hindrance::Cause;
+use crate::membership::moves::blocker::Cause;
 use crate::membership::moves::selection::{Load, choose, layout_after};
 use crate::membership::moves::state::Freed;
 use crate::membership::moves::throttles::record_size;
@@ -48,7 +48,7 @@ impl Decider<'_> {
             self.waits = Some(Wait::Other(unplaced.join("; ")));
         } else if self.next.later.0 > 0 {
             self.waits = Some(match planned.iter().find_map(|it| it.cannot_start(observed, goal)) {
-                Some(hindrance) => Wait::Move(hindrance),
+                Some(blocker) => Wait::Move(blocker),
                 None => {
                     let reason = self.next.memory.fresh.reason_to_wait(&planned, observed);
                     Wait::Other(reason.unwrap_or_else(|| "no remaining move is valid".to_owned()))

@@ -1,7 +1,7 @@
 //! What becomes of the moves in the batch: they start, get their leaders, and leave it.
 
 use crate::membership::moves::batch::{MOST_MOVES, Phase, keep_room};
-use crate::membership::moves::hindrance::Cause;
+use crate::membership::moves::blocker::Cause;
 use crate::membership::moves::portion::{next_portion, portion};
 use crate::membership::moves::round_timing::{BETWEEN_PLANS, BETWEEN_WRITES};
 use crate::membership::moves::selection::Load;

@@ -41,14 +41,14 @@ pub fn first_month(run: &mut Run) -> Result<(), Stuck> {
     let asked = n % NODES.len() + 1;
     for words in ["history --cluster --json", "actions --cluster --since 30d --json"] {
         let told = json(run, asked, words);
-        let deeds = Vec::from_iter(list(&told["history"]).iter().filter(|it| it["action"].is_string()));
+        let audit_records = Vec::from_iter(list(&told["history"]).iter().filter(|it| it["action"].is_string()));
         for (_, action, _) in &incidents {
             let is_it = |it: &&Value| it["action"] == *action && it["node"] == format!("kafkanode{n}");
-            assert!(deeds.iter().any(is_it), "{words} lacks {action}: {deeds:#?}");
+            assert!(audit_records.iter().any(is_it), "{words} lacks {action}: {audit_records:#?}");
         }
         let has_switch =
             |it: &Value| it["action"].as_str().and_then(Automatic::named).is_some_and(Automatic::follows_default);
-        assert!(deeds.iter().all(|it| it["only_reported"] == true || !has_switch(it)), "{deeds:#?}");
+        assert!(audit_records.iter().all(|it| it["only_reported"] == true || !has_switch(it)), "{audit_records:#?}");
     }
     for words in ["actions --cluster", "actions --cluster --since 1h", "history --cluster"] {
         succeeds(run, asked, words);

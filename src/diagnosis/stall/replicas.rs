@@ -48,7 +48,7 @@ pub(super) async fn findings(cluster: &Cluster<'_>) -> Vec<Finding> {
     let ends = ends(cluster, &lags).await;
     add_offline(cluster, &ends, &mut lags).await;
     add_damage(cluster, &ends, &mut lags).await;
-    add_standstills(cluster, &long, &ends, &mut lags).await;
+    add_stalls(cluster, &long, &ends, &mut lags).await;
     store.close_quickly().await;
     // One finding for each kind of cause and broker.
     let mut groups: BTreeMap<(BrokerId, &str), (Cause, &Lag, usize)> = BTreeMap::new();
@@ -193,7 +193,7 @@ async fn add_damage(cluster: &Cluster<'_>, ends: &Ends, lags: &mut [Lag]) {
     }
 }
 
-async fn add_standstills(cluster: &Cluster<'_>, long: &[BrokerId], before: &Ends, lags: &mut [Lag]) {
+async fn add_stalls(cluster: &Cluster<'_>, long: &[BrokerId], before: &Ends, lags: &mut [Lag]) {
     let is_unexplained = |lag: &Lag| lag.cause().is_none() && lag.throttle.is_none() && missing(before, lag).is_some();
     let is_long = |broker: BrokerId| long.contains(&broker);
     if !lags.iter().any(|lag| is_unexplained(lag) && is_long(lag.broker)) || cluster.deadline.left() < SAMPLE {

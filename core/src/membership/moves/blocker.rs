@@ -11,7 +11,7 @@ use super::{Observed, PartitionId, Transfer};
 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("the move of {}-{} waits for its replica on broker {broker}: {cause}", .of.0, .of.1)]
-pub(super) struct Hindrance {
+pub(super) struct Blocker {
     pub of: PartitionId,
     pub broker: BrokerId,
     pub cause: Cause,
@@ -54,8 +54,8 @@ fn speed(throttle: &Throttle) -> String {
 
 impl Transfer {
     /// Why Kafka would refuse this move, or could not complete it.
-    pub(super) fn cannot_start(&self, observed: &Observed, goal: &Goal) -> Option<Hindrance> {
-        self.hindrance(observed, |id, partition| {
+    pub(super) fn cannot_start(&self, observed: &Observed, goal: &Goal) -> Option<Blocker> {
+        self.blocker(observed, |id, partition| {
             let (broker, is_new) = (observed.layout.brokers.get(&id)?, self.receivers().contains(&id));
             let is_cordoned = match self {
                 Transfer::Replicas { .. } => broker.is_cordoned() && (is_new || observed.refuses_cordoned),
@@ -70,8 +70,8 @@ impl Transfer {
     }
 
     /// Why this move, which has started, does not end.
-    pub(super) fn cannot_end(&self, observed: &Observed) -> Option<Hindrance> {
-        self.hindrance(observed, |id, partition| {
+    pub(super) fn cannot_end(&self, observed: &Observed) -> Option<Blocker> {
+        self.blocker(observed, |id, partition| {
             let lags = match self {
                 Transfer::Replicas { .. } => self.awaits(id, partition, observed),
                 // Beside a reassignment, `behind` is about that. A higher throttle does not help a stalled copy.
@@ -82,21 +82,17 @@ impl Transfer {
     }
 
     /// The wait for the replica that this move copies.
-    pub(super) fn waits(&self, cause: Cause) -> Option<Hindrance> {
+    pub(super) fn waits(&self, cause: Cause) -> Option<Blocker> {
         let broker = *self.receivers().first().or(self.targets().first())?;
-        Some(Hindrance { of: self.id().clone(), broker, cause })
+        Some(Blocker { of: self.id().clone(), broker, cause })
     }
 
     /// What hinders a move at any time, or else what `further` finds for one of its targets.
-    fn hindrance(
-        &self,
-        observed: &Observed,
-        further: impl Fn(BrokerId, &Partition) -> Option<Cause>,
-    ) -> Option<Hindrance> {
+    fn blocker(&self, observed: &Observed, further: impl Fn(BrokerId, &Partition) -> Option<Cause>) -> Option<Blocker> {
         let partition = self.partition(observed)?;
         let find = |cause: &dyn Fn(BrokerId) -> Option<Cause>| {
             let mut each = self.targets().iter();
-            each.find_map(|&broker| cause(broker).map(|cause| Hindrance { of: self.id().clone(), broker, cause }))
+            each.find_map(|&broker| cause(broker).map(|cause| Blocker { of: self.id().clone(), broker, cause }))
         };
         let down = |id| if observed.silent.contains(&id) { Cause::Silent } else { Cause::Down };
         let has_source = partition.leader.is_some() || matches!(self, Transfer::Directory { .. });

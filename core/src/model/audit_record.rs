@@ -4,14 +4,14 @@ use super::{ActionMode, Automatic, DownKind, ExitCause, Notice, Remedy, Restrain
 
 impl Notice {
     /// The action that this notice is the record of.
-    pub fn deed(&self) -> Option<(Automatic, ActionMode)> {
+    pub fn audit_record(&self) -> Option<(Automatic, ActionMode)> {
         let acted = match self {
             Notice::Withheld { remedy, why: Restraint::Off | Restraint::Reports(_) } => {
                 return Some((remedy.action(), ActionMode::Reports));
             }
             Notice::WouldAct { action, .. } => return Some((*action, ActionMode::Reports)),
             Notice::Acted { action, .. } => *action,
-            // kafka-node has ended that JVM, which is the deed.
+            // kafka-node has ended that JVM, which is the action.
             Notice::Exited { cause: ExitCause::Stopped | ExitCause::Killed(_), .. } => return None,
             Notice::Exited { again_in: Some(_), .. } => Automatic::RestartExited,
             Notice::Fenced { whose, .. } => Remedy::Fence(whose.clone()).action(),
