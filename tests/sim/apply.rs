@@ -41,6 +41,7 @@ use kafka_node_core::membership::placement::Job;
 use kafka_node_core::membership::voters::step::next_request;
 use kafka_node_core::supervisor::may_go_back;
 
+use crate::coverage::Coverage;
 use crate::invariants::Broken;
 use crate::{from_environment, scaled};
 
@@ -61,18 +62,14 @@ const REAL: Decisions = Decisions {
 /// The number of schedules within which a flaw must be caught.
 const SEEDS: u64 = 300;
 
-fn expect_all_hold(seeds: impl IntoIterator<Item = u64>, job: Option<&Job>) -> Counts {
-    let mut all = Counts::new();
-    for seed in seeds {
-        match Schedule::new(World::new(seed, REAL)).run(job.cloned()) {
-            Ok(counts) => counts.into_iter().for_each(|(event, count)| *all.entry(event).or_default() += count),
-            Err(Broken { invariant, seen }) => panic!(
-                "seed {seed} broke `{invariant}`\n{seen}\nreplay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::{} -- --nocapture",
-                if job.is_some() { "jobs" } else { "schedules" }
-            ),
-        }
-    }
-    all
+fn expect_holds(seed: u64, job: Option<&Job>) -> Counts {
+    Schedule::new(World::new(seed, REAL)).run(job.cloned()).unwrap_or_else(|Broken { invariant, seen }| {
+        let test = if job.is_some() { "jobs" } else { "schedules" };
+        panic!(
+            "seed {seed} broke `{invariant}`\n{seen}\n\
+             replay: KAFKA_NODE_SIM_APPLY_SEED={seed} cargo test --test sim apply::{test} -- --nocapture"
+        )
+    })
 }
 
 /// `first` is the seed that caught the flaw last time, which saves the search.
@@ -83,8 +80,8 @@ fn expect_caught(flawed: Decisions, first: u64, invariant: &str) {
     println!("seed {} breaks {invariant}", seed.unwrap_or_else(|| panic!("`{invariant}` held in {SEEDS} schedules")));
 }
 
-/// Runs the schedules, and expects each of the `events` in a twentieth of them.
-fn run_schedules(number: u64, job: Option<&Job>, events: &[&str]) {
+/// Runs the schedules, and expects each of the `events` in a twentieth of them. Each names a seed that has it.
+fn run_schedules(number: u64, job: Option<&Job>, events: &[(&'static str, u64)]) {
     if let Some(seed) = from_environment("KAFKA_NODE_SIM_APPLY_SEED") {
         let mut world = World::new(seed, REAL);
         world.is_traced = true;
@@ -92,25 +89,38 @@ fn run_schedules(number: u64, job: Option<&Job>, events: &[&str]) {
         return;
     }
     let number = from_environment("KAFKA_NODE_SIM_APPLY").unwrap_or(scaled(number));
-    let counts = expect_all_hold(from_environment("KAFKA_NODE_SIM_FIRST").map_or(0..number, |at| at..at + number), job);
-    println!("sim: {number} schedules of apply: {counts:?}");
-    for event in events {
-        assert!(counts.get(event).map_or(0, |count| *count) >= number / 20, "hardly any {event}");
+    let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
+    let run = |seed| expect_holds(seed, job);
+    let mut coverage = Coverage::new((first..first + number).map(|seed| (seed, run(seed))).collect(), &run);
+    println!("sim: {number} schedules of apply: {:?}", coverage.totals());
+    for (event, seed) in events {
+        coverage.expect(event, 20, *seed);
     }
 }
 
 #[test]
 fn schedules() {
-    let edits = ["wrong value", "wrong entry", "second edit", "failed step"];
-    let work = ["reassignment", "directory move", "change of the voters", "removal", "takeover", "pause", "abort"];
-    run_schedules(1000, None, &[&edits[..], &work].concat());
+    let events = [
+        ("wrong value", 5),
+        ("wrong entry", 3),
+        ("second edit", 0),
+        ("failed step", 0),
+        ("reassignment", 1),
+        ("directory move", 2),
+        ("change of the voters", 1),
+        ("removal", 1),
+        ("takeover", 6),
+        ("pause", 0),
+        ("abort", 0),
+    ];
+    run_schedules(1000, None, &events);
 }
 
 #[test]
 fn jobs() {
-    for job in [Job::Raise { factor: 3, topics: Vec::new() }, Job::Balance] {
-        run_schedules(600, Some(&job), &["job", "power cut in a job", "abort in a job"]);
-    }
+    let raise = Job::Raise { factor: 3, topics: Vec::new() };
+    run_schedules(600, Some(&raise), &[("job", 0), ("power cut in a job", 0), ("abort in a job", 0)]);
+    run_schedules(600, Some(&Job::Balance), &[("job", 0), ("power cut in a job", 8), ("abort in a job", 3)]);
 }
 
 #[test]
@@ -220,7 +230,7 @@ fn caught_changing_a_setting_before_it_is_recorded() {
 
 #[test]
 fn caught_finishing_a_round_after_a_takeover() {
-    expect_caught(Decisions { renews: false, ..REAL }, 304, "a_move_that_copies_has_its_throttle");
+    expect_caught(Decisions { renews: false, ..REAL }, 362, "a_move_that_copies_has_its_throttle");
 }
 
 /// The real tasks, with the first one for which `is_moved` holds at the front.

@@ -73,6 +73,7 @@
 mod apply;
 mod clock;
 mod combined;
+mod coverage;
 mod driver;
 mod ensemble;
 mod health;
@@ -139,9 +140,9 @@ fn percent() -> u64 {
     from_environment("KAFKA_NODE_SIM_PERCENT").unwrap_or(1)
 }
 
-/// How many of `full` schedules to run.
+/// How many of `full` schedules to run: at least one.
 fn scaled(full: u64) -> u64 {
-    full * percent() / 100
+    (full * percent() / 100).max(1)
 }
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Counts, Broken> {

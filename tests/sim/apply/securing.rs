@@ -31,6 +31,8 @@ mod site;
 #[path = "securing/world.rs"]
 mod world;
 
+use std::collections::BTreeMap;
+
 use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::apply::planning::{Known, Planned, Request, plan};
 use kafka_node_core::apply::securing::phases::{self, Choice, LastReady};
@@ -41,6 +43,7 @@ use kafka_node_core::config::security::SecurityPhase::{self, Closed, Offered, Op
 use kafka_node_core::model::Objection;
 use kafka_node_core::model::Role;
 
+use crate::coverage::Coverage;
 use crate::invariants::Broken;
 use crate::{from_environment, scaled};
 
@@ -68,6 +71,40 @@ const REAL: Decisions = Decisions {
     jvm: Settings::jvm,
 };
 
+/// The phases in which the schedules must meet an event, each with a seed that does.
+type Expected = (&'static str, &'static [(SecurityPhase, u64)]);
+
+const USUAL_EVENTS: &[Expected] = &[
+    ("choice", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 0)]),
+    ("JVM crashes", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 0)]),
+    ("crash", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 0)]),
+    ("automation", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 0)]),
+    ("abort", &[(Offered, 0), (Used, 0)]),
+    ("way back ends", &[(Open, 0)]),
+    ("agreement", &[(Used, 0)]),
+    ("end", &[(Closed, 0)]),
+];
+
+const RARE_EVENTS: &[Expected] = &[
+    ("power cut of all nodes", &[(Open, 0), (Offered, 0), (Used, 3), (Closed, 2)]),
+    ("power cut of one node", &[(Open, 0), (Offered, 0), (Used, 3), (Closed, 2)]),
+    ("machine is replaced", &[(Open, 5), (Offered, 2), (Used, 6), (Closed, 2)]),
+    ("JVM goes back", &[(Open, 12), (Offered, 0), (Used, 0), (Closed, 5)]),
+    ("supervisor crashes", &[(Open, 0), (Offered, 0), (Used, 1), (Closed, 1)]),
+    ("stall", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 2)]),
+    ("key is removed", &[(Open, 3), (Offered, 0), (Used, 5), (Closed, 2)]),
+    ("key is set", &[(Open, 7), (Offered, 0), (Used, 5), (Closed, 2)]),
+    ("other edit", &[(Open, 7), (Offered, 0), (Used, 0), (Closed, 2)]),
+    ("pause", &[(Open, 0), (Offered, 3), (Used, 0), (Closed, 2)]),
+    ("resume", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 2)]),
+    ("abort", &[(Open, 0), (Offered, 0), (Used, 0), (Closed, 5)]),
+    ("new node", &[(Offered, 5), (Used, 10)]),
+    ("login is rejected", &[(Offered, 1)]),
+    ("znodes are released", &[(Used, 0)]),
+    ("znodes are protected", &[(Closed, 6)]),
+    ("end", &[(Open, 0)]),
+];
+
 #[test]
 fn schedules() {
     if let Some(seed) = from_environment("KAFKA_NODE_SIM_SECURING_SEED") {
@@ -78,53 +115,37 @@ fn schedules() {
     }
     let first = from_environment("KAFKA_NODE_SIM_FIRST").unwrap_or(0);
     let number = from_environment("KAFKA_NODE_SIM_SECURING").unwrap_or(scaled(1200));
-    let mut counts = Counts::new();
+    let mut by_seed = BTreeMap::new();
     let mut failures = Vec::new();
     for seed in first..first + number {
         match schedule::run(World::new(seed, REAL)) {
-            Ok(events) => events.into_iter().for_each(|(event, count)| *counts.entry(event).or_default() += count),
+            Ok(events) => _ = by_seed.insert(seed, events),
             Err(broken) => failures.push((seed, broken)),
         }
     }
-    println!("sim: {number} schedules of securing: {counts:?}");
-    if let Some((seed, Broken { invariant, seen })) = failures.first() {
+    if let Some((seed, broken)) = failures.first() {
         let seeds = Vec::from_iter(failures.iter().take(crate::MOST_FAILURES).map(|(seed, it)| (seed, it.invariant)));
-        panic!(
-            "seed {seed} broke `{invariant}`\n{seen}\nbroken seeds: {seeds:?}\n\
-             replay: KAFKA_NODE_SIM_SECURING_SEED={seed} cargo test --test sim securing::schedules -- --nocapture"
-        );
+        panic!("{}\nbroken seeds: {seeds:?}", report(*seed, broken));
     }
-    expect_reached(&counts, number);
+
+    let mut coverage = Coverage::new(by_seed, &expect_holds);
+    println!("sim: {number} schedules of securing: {:?}", coverage.totals());
+    for (events, one_in) in [(USUAL_EVENTS, 10), (RARE_EVENTS, 20)] {
+        for (event, phases) in events {
+            for (phase, seed) in *phases {
+                coverage.expect((event, *phase), one_in, *seed);
+            }
+        }
+    }
 }
 
-/// Expects that the schedules have met each phase, order and fault often enough to find something.
-fn expect_reached(counts: &Counts, schedules: u64) {
-    let expect = |event: &'static str, phases: &[SecurityPhase], least: u64| {
-        for phase in phases {
-            let count = counts.get(&(event, *phase)).copied().unwrap_or_default();
-            assert!(count >= least, "\"{event}\" happened {count} times in the phase {phase}, not {least} times");
-        }
-    };
-    let usual = schedules / 10;
-    for event in ["choice", "JVM crashes", "crash", "automation"] {
-        expect(event, &SecurityPhase::ALL, usual);
-    }
-    expect("abort", &[Offered, Used], usual);
-    expect("way back ends", &[Open], usual);
-    expect("agreement", &[Used], usual);
-    expect("end", &[Closed], usual);
+fn expect_holds(seed: u64) -> Counts {
+    schedule::run(World::new(seed, REAL)).unwrap_or_else(|broken| panic!("{}", report(seed, &broken)))
+}
 
-    // The few schedules of a plain `cargo test` may miss these.
-    let rare = schedules / 20;
-    let of_machines = ["power cut of all nodes", "power cut of one node", "machine is replaced", "JVM goes back"];
-    let of_processes = ["supervisor crashes", "stall"];
-    let of_operator = ["key is removed", "key is set", "other edit", "pause", "resume", "abort"];
-    for event in [&of_machines[..], &of_processes, &of_operator].concat() {
-        expect(event, &SecurityPhase::ALL, rare);
-    }
-    expect("new node", &[Offered, Used], rare);
-    expect("login is rejected", &[Offered], rare);
-    expect("znodes are released", &[Used], rare);
-    expect("znodes are protected", &[Closed], rare);
-    expect("end", &[Open], rare);
+fn report(seed: u64, Broken { invariant, seen }: &Broken) -> String {
+    format!(
+        "seed {seed} broke `{invariant}`\n{seen}\n\
+         replay: KAFKA_NODE_SIM_SECURING_SEED={seed} cargo test --test sim securing::schedules -- --nocapture"
+    )
 }

@@ -20,7 +20,7 @@ const HOUR: Time = 60 * MIN;
 
 /// A run of all schedules takes four times `usual` seeds, and `cargo test` at least one.
 fn seeds(usual: u64) -> Range<u64> {
-    0..scaled(4 * usual).max(1)
+    0..scaled(4 * usual)
 }
 
 /// `count` producers begin to write `rate` together, while each disk has `free` bytes.

@@ -37,7 +37,7 @@ fn expect_ending(schedule: &Schedule, ending: Ending) -> Vec<World> {
         assert!(has_written && world.counts.excused.is_empty(), "seed {seed}: {:?}", world.counts);
         world
     };
-    (0..scaled(5).max(1)).map(run).collect()
+    (0..scaled(5)).map(run).collect()
 }
 
 fn expect_caught(schedule: &Schedule, flaw: Decisions, invariant: &str) {
