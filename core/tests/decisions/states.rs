@@ -673,7 +673,7 @@ fn a_broker_whose_logs_are_closed_need_not_end_by_itself() {
 
 #[test]
 fn the_page_of_states_is_fresh() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/decisions/states.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/decisions/states.md");
     let now = page();
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &now).expect("core/tests/decisions/states.md");

@@ -89,7 +89,7 @@ fn judged(lines: &[String]) -> (String, Vec<String>) {
 }
 
 fn files() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/decisions/safety/views");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("decisions/safety/views");
     let entries = std::fs::read_dir(folder).expect("the folder of views");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.sort();
