@@ -66,11 +66,8 @@ fn build(task: &Task, what: &[&str], profile: &str, program: &str) -> Result<Pat
     let begun = Instant::now();
     task.print(format!("build: {program} in the profile {profile}"));
     let cargo_name = if profile == "debug" { "dev" } else { profile };
-    let mut command = cargo(task, &["build", "--locked", "--package", "kafka-node", "--profile", cargo_name]);
-    // For the quickest first build. The libraries are the same as those of the tests.
-    if profile == "debug" && program == "kafka-node" {
-        command.env("CARGO_INCREMENTAL", "0").args(["--config", "profile.dev.package.kafka-node-core.opt-level=0"]);
-    }
+    // No package is named, so the libraries have the features of `cargo test`, which then uses this build.
+    let mut command = cargo(task, &["build", "--locked", "--profile", cargo_name]);
     command.args(what).arg("--target-dir").arg(&task.target);
     process::run(&mut command).with_context(|| format!("build {program}"))?;
     let program = task.target.join(profile).join(program);
