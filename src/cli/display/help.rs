@@ -134,7 +134,9 @@ pub(in crate::cli) fn with_help(program: Command) -> Command {
     }
     template.push_str("Details and examples: kafka-node help COMMAND\n\n");
     let _ = write!(template, "{heading}Options:{heading:#}\n{{options}}{{after-help}}");
-    program.help_template(template).mut_subcommands(|command| with_examples(with_rare_options_last(command), ""))
+    let examples = Vec::from_iter(EXAMPLES.lines());
+    let program = program.help_template(template);
+    program.mut_subcommands(|command| with_examples(with_rare_options_last(command), "", &examples))
 }
 
 fn with_rare_options_last(command: Command) -> Command {
@@ -143,11 +145,13 @@ fn with_rare_options_last(command: Command) -> Command {
     rare.iter().fold(command, |command, id| command.mut_arg(id, |it| it.help_heading(RARE).hide_short_help(true)))
 }
 
-/// `parents` has the words before the name of the command, each with a space after it.
-fn with_examples(command: Command, parents: &str) -> Command {
+/// `parents` has the words before the name of the command, each with a space after it, and `of_parents` their examples.
+fn with_examples(command: Command, parents: &str, of_parents: &[&str]) -> Command {
     let prefix = format!("{parents}{} ", command.get_name());
+    let words = prefix.trim_end();
+    let examples = Vec::from_iter(of_parents.iter().copied().filter(|example| example.starts_with(words)));
     let mut text = String::new();
-    for example in EXAMPLES.lines() {
+    for example in &examples {
         let line = format!("{example} ");
         let next_word = line.strip_prefix(&prefix).and_then(|rest| rest.split(' ').next());
         if next_word.is_some_and(|word| command.find_subcommand(word).is_none()) {
@@ -157,7 +161,7 @@ fn with_examples(command: Command, parents: &str) -> Command {
     if let Some(exit_codes) = command.get_after_help() {
         let _ = write!(text, "\n{exit_codes}");
     }
-    command.after_help(text.trim().to_owned()).mut_subcommands(|command| with_examples(command, &prefix))
+    command.after_help(text.trim().to_owned()).mut_subcommands(|command| with_examples(command, &prefix, &examples))
 }
 
 /// Clap also suggests hidden commands for a mistyped one.
