@@ -269,14 +269,16 @@ fn pure_files_are_pure(source: &Source) -> Complaints {
     }
     // In core, the effects of a file are those of a trait that the program and the simulation implement.
     let is_awaiting = |word: &&&str| !source.is_pure() && (word.contains("async") || word.contains("await"));
-    let words = EFFECTS.iter().chain(NOT_IN_PURE).filter(|word| !is_awaiting(word));
-    let found = source.lines().flat_map(|(n, line)| words.clone().filter(move |w| names(line, w)).map(move |w| (n, w)));
+    let forbidden = EFFECTS.iter().chain(NOT_IN_PURE).filter(|word| !is_awaiting(word));
+    // One search of the file is much quicker than one of each line.
+    let words = Vec::from_iter(forbidden.filter(|word| source.code.contains(**word)));
+    let found = source.lines().flat_map(|(n, line)| words.iter().filter(move |w| names(line, w)).map(move |w| (n, w)));
     found.map(|(n, word)| format!("{n}: a pure file mentions `{word}`")).collect()
 }
 
 /// The previous rule finds a pure file that mentions an effect.
 fn effects_exist(source: &Source) -> Complaints {
-    let has_effect = source.lines().any(|(_, line)| EFFECTS.iter().chain(&["async fn"]).any(|word| names(line, word)));
+    let has_effect = EFFECTS.iter().chain(&["async fn"]).any(|word| names(&source.code, word));
     // No word shows an effect that another module has for the file, so the head names that module.
     let is_indirect = source.text.contains("\n//! Effects: through `");
     if source.is_pure() || has_effect || is_indirect {

@@ -195,7 +195,8 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>, last: impl Fn()
             return found;
         }
         assert!(began.elapsed() < PATIENCE, "waited in vain: {what}; last seen:\n{}", last());
-        thread::sleep(Duration::from_millis(10));
+        // Most looks start the program, and take processor time from the other tests.
+        thread::sleep(Duration::from_millis(50));
     }
 }
 
