@@ -71,6 +71,20 @@ pub(crate) struct Position {
     begun_stages: usize,
     /// The nodes that have not begun their step in the last of these stages.
     waiting_nodes: usize,
+    /// The nodes that repeat their step after a `resume`.
+    failed_nodes: usize,
+}
+
+impl Position {
+    /// `roll` is the rolling restart of the stage after the `done_stages`, if that has begun.
+    fn of(done_stages: usize, roll: Option<&RollDoc>) -> Position {
+        let states = || roll.iter().flat_map(|roll| &roll.steps).map(|step| &step.state);
+        Position {
+            begun_stages: done_stages + usize::from(roll.is_some()),
+            waiting_nodes: states().filter(|state| **state == StepState::Waiting).count(),
+            failed_nodes: states().filter(|state| matches!(state, StepState::Failed { .. })).count(),
+        }
+    }
 }
 
 impl Upgrade {
@@ -79,9 +93,7 @@ impl Upgrade {
         if *self.current_state(roll) == RollState::Running || self.is_disobeyed(roll) {
             return None;
         }
-        let own = self.own_roll(roll);
-        let waiting = own.iter().flat_map(|roll| &roll.steps).filter(|step| step.state == StepState::Waiting);
-        Some(Position { begun_stages: self.done + usize::from(own.is_some()), waiting_nodes: waiting.count() })
+        Some(Position::of(self.done, self.own_roll(roll)))
     }
 }
 
@@ -93,4 +105,24 @@ pub fn stopping_node<'a>(roll: &'a RollDoc, online: &[OnlineNode]) -> Option<&'a
         online.iter().any(|node| node.node.as_str() == step.node && node.life == *life)
     };
     roll.steps.iter().find(stops).filter(|_| !roll.is_over()).map(|step| step.node.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{NodeName, RollVerb};
+
+    fn with_first_step(state: StepState) -> Position {
+        let nodes = vec![NodeName::new("n1"), NodeName::new("n2")];
+        let mut roll = RollDoc::plan("u1.0", RollVerb::Restart, "root", "", "", nodes);
+        roll.steps[0].state = state;
+        Position::of(0, Some(&roll))
+    }
+
+    #[test]
+    fn a_failed_step_that_was_repeated_is_another_position() {
+        let failed = with_first_step(StepState::Failed { reason: "refused".to_owned(), at: String::new() });
+        assert_ne!(failed, with_first_step(StepState::Waiting));
+        assert_ne!(failed, with_first_step(StepState::Done { at: String::new(), began: String::new() }));
+    }
 }

@@ -90,6 +90,11 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let not_stopped = |text: String| CommandError::from(NodeNotStopped.because(text));
         let attempt = async || {
             let (doc, roll) = self.read().await.map_err(|error| not_stopped(error.to_string()))?;
+            // A node may have begun the restarts just after the pause. It then passes the pause on to them.
+            if doc.upgrade.as_ref().is_some_and(|upgrade| upgrade.is_disobeyed(roll.as_ref())) {
+                let text = "the restarts of the upgrade have not paused yet; see: kafka-node upgrade status";
+                return Err(not_stopped(text.to_owned()));
+            }
             let online = self.documents.online().await.map_err(|error| not_stopped(error.to_string()))?;
             match roll.as_ref().and_then(|roll| stopping_node(roll, &online)) {
                 Some(node) => Err(not_stopped(format!(
