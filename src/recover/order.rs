@@ -1,4 +1,4 @@
-//! The directory `recovery` in `state_dir`, by which `kafka-node recover` passes an [`RecoveryOrder`] and its files to
+//! The directory `recovery` in `state_dir`, by which `kafka-node recover` passes a [`RecoveryOrder`] and its files to
 //! the next supervisor. The order is written last and removed first, so its files are whole whenever it exists.
 //!
 //! Effects: reads, writes and removes files there.

@@ -34,8 +34,6 @@ use self::schedule::Schedule;
 use self::session::Mishap;
 
 const SCHEDULES: u64 = 3000;
-/// In this schedule a node begins the restarts just when `upgrade --back` pauses the upgrade.
-const RARE_RACE: u64 = 1485;
 const AT: &str = "2026-01-01T02:00:00Z";
 const CLUSTER: &str = "the-cluster";
 const FIRST_RELEASE: &str = "2.6.0";
@@ -231,7 +229,7 @@ fn upgrades_hold_their_invariants_whatever_fails() {
     let schedules = crate::from_environment("KAFKA_NODE_SIM_UPGRADES").unwrap_or(crate::scaled(SCHEDULES));
     let mut failures = BTreeMap::new();
     let mut counts = BTreeMap::<String, u64>::new();
-    for seed in (0..schedules).chain([RARE_RACE]) {
+    for seed in 0..schedules {
         let mut schedule = Schedule::new(World::new(seed, |_| false));
         let result = schedule.run();
         let mut world = schedule.world.borrow_mut();

@@ -22,17 +22,17 @@ pub async fn give<W: LongWork>(
     pass_on(documents, order, &change, &|flow, roll| order.change_roll(flow, roll, by)).await
 }
 
-/// Ends a pause that a command has made for its own purpose. The rolling restart may have reached the pause after its
-/// first node meanwhile, and only a person ends that one.
+/// Ends a pause that a command has made for its own purpose. Meanwhile a step of the rolling restart may have failed, or
+/// it may have reached the pause after its first node. Only a person continues it then.
 pub async fn withdraw_pause<W: LongWork>(
     documents: &impl Documents,
     by: &str,
     change: impl Fn(&W) -> Result<W, Objection>,
 ) -> Result<(), CommandError> {
     let order = OperatorOrder::Resume { agrees: false };
-    let change_roll = |flow: &Workflow<W::Stage>, roll: &RollDoc| match roll.awaited() {
-        Some(_) => roll.clone(),
-        None => order.change_roll(flow, roll, by),
+    let change_roll = |flow: &Workflow<W::Stage>, roll: &RollDoc| {
+        let needs_person = roll.awaited().is_some() || roll.stopped().is_some();
+        if needs_person { roll.clone() } else { order.change_roll(flow, roll, by) }
     };
     pass_on(documents, order, &change, &change_roll).await
 }

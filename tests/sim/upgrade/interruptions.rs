@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
 use kafka_node_core::model::ObjectionCode::{NothingInProgress, OrderImpossible, OtherCommand, UpgradeInProgress};
+use kafka_node_core::model::StepResult;
 use kafka_node_core::upgrade::stages::document::Upgrade;
 use kafka_node_core::upgrade::work::command::Options;
 
 use super::operator::{Answer, Ended, Typed, Verb, has_code};
 use super::schedule::Schedule;
 use super::session::{Interruption, Mishap};
-use super::{BRIDGE, FIRST_RELEASE, KAFKA_4, World};
+use super::{AT, BRIDGE, FIRST_RELEASE, KAFKA_4, World};
 
 fn to(kafka: &str) -> Options {
     Options { to: Some(kafka.to_owned()), ..Options::default() }
@@ -235,13 +236,18 @@ fn a_pause_that_comes_too_late_leaves_the_upgrade_done() {
     Case { restarts: Restarts::UntilMishap, ..case }.interrupt_everywhere();
 }
 
-/// Runs `typed` up to its question, then lets the `colleague` act, and then lets the operator answer.
-fn with_colleague(world: World, typed: Typed, colleague: fn(&mut Schedule)) -> Schedule {
+fn run_to_question(world: World, typed: Typed) -> Schedule {
     let mut schedule = Schedule::new(world);
     schedule.is_restart_slow = true;
     schedule.type_in(0, typed, None);
     let result = schedule.run_until(&|schedule| schedule.world.borrow().counts.contains_key("prompt"));
     schedule.expect(result);
+    schedule
+}
+
+/// Runs `typed` up to its question, then lets the `colleague` act, and then lets the operator answer.
+fn with_colleague(world: World, typed: Typed, colleague: fn(&mut Schedule)) -> Schedule {
+    let mut schedule = run_to_question(world, typed);
     let asking = schedule.command.take();
     assert!(asking.is_some(), "the command has not waited for its answer");
     schedule.is_restart_slow = false;
@@ -272,6 +278,44 @@ fn a_way_back_is_refused_if_the_upgrade_has_continued_since_its_plan() {
         schedule.reach(|upgrade, _| upgrade.state != RollState::Running);
     });
     assert!(schedule.ended.as_ref().is_some_and(|ended| has_code(ended, OtherCommand)), "{:?}", schedule.ended);
+}
+
+fn fail_first_step(schedule: &mut Schedule) {
+    let mut world = schedule.world.borrow_mut();
+    let roll = world.roll.take().expect("a rolling restart");
+    let node = world.nodes.iter().find(|node| node.name.as_str() == roll.steps[0].node).expect("its first node");
+    let failure = StepResult::Failed("its broker exits".to_owned());
+    let stopped = roll.record(&node.name, &roll.id, &failure, "", "", AT).expect("the step has begun");
+    world.roll = Some(stopped);
+}
+
+#[test]
+fn a_step_that_fails_during_the_question_does_not_hinder_the_way_back() {
+    let mut schedule = with_colleague(during(to(BRIDGE), restarts_first_node), back(Answer::Agrees), fail_first_step);
+    let result = schedule.finish();
+    schedule.expect(result);
+    assert!(runs(&schedule.world.borrow(), FIRST_RELEASE), "{:?}", schedule.ended);
+}
+
+#[test]
+fn a_declined_way_back_does_not_repeat_a_step_that_has_failed_meanwhile() {
+    let schedule = with_colleague(during(to(BRIDGE), restarts_first_node), back(Answer::Declines), fail_first_step);
+    let roll = schedule.world.borrow().roll.clone().expect("a rolling restart");
+    assert!(matches!(roll.state, RollState::Stopped { .. }), "{roll:?}");
+}
+
+/// The rolling restart runs although the upgrade is paused, as if a node had begun it just after the pause.
+#[test]
+fn a_declined_way_back_continues_the_upgrade_after_a_late_start_of_its_restarts() {
+    let mut schedule = run_to_question(during(to(BRIDGE), restarts_first_node), back(Answer::Declines));
+    schedule.world.borrow_mut().roll.as_mut().expect("a rolling restart").state = RollState::Running;
+    // A node would pass the pause on.
+    while schedule.command.is_some() {
+        let result = schedule.run_command();
+        schedule.expect(result);
+    }
+    let upgrade = schedule.world.borrow().doc.upgrade.clone().expect("an upgrade");
+    assert_eq!(upgrade.state, RollState::Running);
 }
 
 #[test]

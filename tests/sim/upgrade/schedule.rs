@@ -101,8 +101,8 @@ impl Schedule {
         self.ended = None;
     }
 
-    /// Lets one second pass.
-    fn run_command(&mut self) -> Result<(), String> {
+    /// Lets one second pass, in which only the command acts.
+    pub fn run_command(&mut self) -> Result<(), String> {
         self.world.borrow_mut().now += 1;
         let Some(command) = &mut self.command else { return Ok(()) };
         if let Some(result) = command.run().map_err(|broken| broken.seen)? {

@@ -65,25 +65,27 @@ impl Upgrade {
     }
 }
 
-/// How far an upgrade has changed the cluster. The answers of the nodes hold as long as this stays the same.
-#[derive(Debug, PartialEq, Eq)]
+/// How far an upgrade has changed the cluster. The answers of the nodes hold until it continues.
 pub(crate) struct Position {
     begun_stages: usize,
-    /// The nodes that have not begun their step in the last of these stages.
-    waiting_nodes: usize,
-    /// The nodes that repeat their step after a `resume`.
-    failed_nodes: usize,
+    /// The nodes that restart in the last of these stages after a `resume`: those that wait, and those that have failed.
+    open_steps: Vec<(String, StepState)>,
 }
 
 impl Position {
     /// `roll` is the rolling restart of the stage after the `done_stages`, if that has begun.
     fn of(done_stages: usize, roll: Option<&RollDoc>) -> Position {
-        let states = || roll.iter().flat_map(|roll| &roll.steps).map(|step| &step.state);
+        let steps = roll.iter().flat_map(|roll| &roll.steps);
+        let open = steps.filter(|step| matches!(step.state, StepState::Waiting | StepState::Failed { .. }));
         Position {
             begun_stages: done_stages + usize::from(roll.is_some()),
-            waiting_nodes: states().filter(|state| **state == StepState::Waiting).count(),
-            failed_nodes: states().filter(|state| matches!(state, StepState::Failed { .. })).count(),
+            open_steps: open.map(|step| (step.node.clone(), step.state.clone())).collect(),
         }
+    }
+
+    /// A node that had restarted already may succeed or fail meanwhile: it runs the same release either way.
+    pub(crate) fn has_continued_since(&self, earlier: &Position) -> bool {
+        self.begun_stages != earlier.begun_stages || earlier.open_steps.iter().any(|it| !self.open_steps.contains(it))
     }
 }
 
@@ -120,9 +122,22 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_step_that_was_repeated_is_another_position() {
-        let failed = with_first_step(StepState::Failed { reason: "refused".to_owned(), at: String::new() });
-        assert_ne!(failed, with_first_step(StepState::Waiting));
-        assert_ne!(failed, with_first_step(StepState::Done { at: String::new(), began: String::new() }));
+    fn only_a_step_that_begins_continues_the_upgrade() {
+        let began = || StepState::Began { boot: String::new(), life: String::new(), at: String::new(), tries: 1 };
+        let done = || StepState::Done { at: String::new(), began: String::new() };
+        let failed = || StepState::Failed { reason: "refused".to_owned(), at: String::new() };
+        for (earlier, later, has_continued) in [
+            (StepState::Waiting, StepState::Waiting, false),
+            (StepState::Waiting, began(), true),
+            (failed(), failed(), false),
+            (failed(), began(), true),
+            (failed(), done(), true),
+            (began(), done(), false),
+            (began(), failed(), false),
+            (done(), failed(), false),
+        ] {
+            let case = format!("{earlier:?} to {later:?}");
+            assert_eq!(with_first_step(later).has_continued_since(&with_first_step(earlier)), has_continued, "{case}");
+        }
     }
 }

@@ -216,7 +216,11 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         // `start` refuses if another upgrade has replaced the last one.
         if let Some(stored) = doc.upgrade.filter(|stored| last.is_some_and(|last| last.id == stored.id)) {
             // The operator may take minutes to answer, and a colleague may resume the upgrade meanwhile.
-            if position.is_none() || stored.position(roll.as_ref()) != position {
+            let has_continued = match (position, stored.position(roll.as_ref())) {
+                (Some(planned), Some(current)) => current.has_continued_since(&planned),
+                (None, _) | (_, None) => true,
+            };
+            if has_continued {
                 return Err(question::outdated::<UpgradeDoc>());
             }
             if stored.roll_in_progress(roll.as_ref()).is_some() {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::documents::roll::RollDoc;
+use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::OperatorOrder;
 use crate::model::Objection;
 use crate::model::ObjectionCode::ClusterUnavailable;
@@ -81,7 +81,12 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
             }
             let change = |doc: &UpgradeDoc| Ok(order.change_upgrade(paused, doc, by)?);
             orders::withdraw_pause(self.documents, by, change).await?;
-            self.operator.tell(&format!("the upgrade to Kafka {to} continues"));
+            match stored.own_roll(roll.as_ref()).map(|roll| &roll.state) {
+                Some(stopped @ RollState::Stopped { .. }) => {
+                    self.operator.tell(&format!("the upgrade to Kafka {to} has {stopped}"));
+                }
+                _ => self.operator.tell(&format!("the upgrade to Kafka {to} continues")),
+            }
             Ok::<(), CommandError>(())
         };
         if let Err(error) = withdraw.await {
