@@ -23,8 +23,6 @@ pub struct Node {
     number: u8,
     environment: Vec<(String, String)>,
     supervisor: Option<Child>,
-    /// Every JVM that the test has seen. Dropping the node kills them, even if their supervisor is dead.
-    jvms: std::cell::RefCell<Vec<i32>>,
 }
 
 impl Node {
@@ -49,7 +47,7 @@ impl Node {
              allow_temporary = true\n[http]\nlisten = \"{{address}}:9645\"\n"
         );
         fs::write(root.join("kafka-node.toml"), text).expect("written");
-        Node { dir, number, environment: Vec::new(), supervisor: None, jvms: std::cell::RefCell::default() }
+        Node { dir, number, environment: Vec::new(), supervisor: None }
     }
 
     pub fn address(&self) -> String {
@@ -130,19 +128,7 @@ impl Node {
 
     /// Waits until the status meets the condition `is`.
     pub fn status_with(&self, what: &str, is: impl Fn(&Value) -> bool) -> Value {
-        let mut last = Value::Null;
-        until(
-            what,
-            || {
-                let status = self.status();
-                let pids = ["zookeeper", "controller", "kafka"].map(|role| status["services"][role]["pid"].as_i64());
-                self.jvms.borrow_mut().extend(pids.into_iter().flatten().map(|pid| i32::try_from(pid).expect("a pid")));
-                let found = is(&status).then(|| status.clone());
-                last = status;
-                found
-            },
-            || format!("{}\nits log:\n{}", self.status(), self.log()),
-        )
+        until(what, || Some(self.status()).filter(&is), || format!("{}\nits log:\n{}", self.status(), self.log()))
     }
 
     /// The pid of the JVM in `status`.
@@ -178,12 +164,10 @@ impl Drop for Node {
             let _ = child.kill();
             let _ = child.wait();
         }
-        for pid in self.jvms.borrow().iter().copied() {
-            // Check the command line too, because the pid may belong to another process by now.
-            if runs_below(pid, self.dir.path()) {
-                kill(pid, "KILL");
-            }
-        }
+        // The JVMs outlive their supervisor, also those that the test has never seen in a status.
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter(|pid| runs_below(*pid, self.dir.path())).for_each(|pid| kill(pid, "KILL"));
     }
 }
 

@@ -91,6 +91,7 @@ fn a_frozen_server_does_not_keep_out_the_vote_that_the_third_one_needs() {
     serve_in(29, 2, 2181, always(b"This ZooKeeper instance is not currently serving requests\n"));
     serve_in(29, 3, 2181, after(FROZEN, |stream| always(LEADER)(stream)));
     node.run();
+    node.status_with("started", |status| status["services"]["zookeeper"]["pid"].is_i64());
     await_record_of_a_skipped_check(&node, "has not told in time");
 }
 
