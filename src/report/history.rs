@@ -416,6 +416,7 @@ pub fn entry_of(at: &str, notice: &Notice) -> Option<Entry> {
         Notice::Stopped { clean: false } => ("stop", "unclean"),
         Notice::GateExpired { .. } => ("stop", "gate-expired"),
         Notice::ClusterStop { .. } => ("stop", "power-down"),
+        Notice::ClusterStopMissed { .. } => ("stop", "power-down-missed"),
         Notice::Fenced { .. } => ("fence", "ended"),
         Notice::FenceFailed { .. } => ("fence", "failed"),
         Notice::NotFenced { .. } => ("fence", "not-fenced"),

@@ -83,6 +83,7 @@ fn reasons(role: Role) -> Vec<WaitReason> {
         SessionExpired,
         StopNeedsQuorum,
         KafkaFirst { role },
+        OthersFirst { nodes: nodes() },
         MemberFirst { role },
     ]
 }

@@ -8,9 +8,10 @@ use kafka_node_core::model::{
     DownKind, LockSeen, MarkOutcome, NodeState, Notice, Role, RollVerb, SafetyOutcome, SharedOutcome, SignalReason,
     StepResult, StopCause, SystemOutcome, TokenOutcome, WaitReason,
 };
+use kafka_node_core::supervisor::policy::ORDER_FRESH;
 use kafka_node_core::supervisor::{Action, Event, Probe};
 
-use crate::clock::Time;
+use crate::clock::{Time, to_time};
 use crate::ensemble::{MAX_NODES, Mask, nodes_of};
 use crate::invariants::{Broken, hold};
 use crate::world::{Alive, World};
@@ -43,7 +44,7 @@ pub struct NodeHistory {
     /// The rolling restart in which the node has begun a step and not ended it, and the supervisor that began it.
     step_begun: Option<(String, u32)>,
     /// The orders to stop all nodes that this node has followed.
-    followed: Vec<String>,
+    pub followed: Vec<String>,
 }
 
 /// How far the current supervisor is in getting the permission to go down.
@@ -80,7 +81,13 @@ pub struct Permission {
     pub begun: bool,
     /// When the supervisor first read the shared documents, and the order to stop all nodes that existed then.
     pub first_read: Option<(Time, Option<i64>)>,
-    /// The supervisor has read a newer order since.
+    /// When the supervisor sent its last request for the shared documents, and the last one that has succeeded.
+    asked_at: Time,
+    read_at: Time,
+    /// The last order that it has read, and whether the cluster may have stopped and started before that.
+    last_order: Option<i64>,
+    pub is_order_late: bool,
+    /// The supervisor has read a newer order in time.
     pub ordered: bool,
     /// The earliest supervisor that started a run which this one adopted.
     adopted_from: Option<u32>,
@@ -210,7 +217,12 @@ impl World {
             Event::SharedState { ask, outcome: SharedOutcome::Seen(shared) } if *ask == permission.shared_ask => {
                 let order = shared.cluster_stop.as_ref().map(|order| order.number);
                 let (_, first) = *permission.first_read.get_or_insert((now, order));
-                permission.ordered |= order.is_some() && order != first;
+                if std::mem::replace(&mut permission.last_order, order) != order {
+                    let has_one_started = shared.witnesses.iter().any(|it| it.started_after_stop == order);
+                    permission.is_order_late = has_one_started || now - permission.read_at > to_time(ORDER_FRESH);
+                }
+                permission.read_at = permission.asked_at;
+                permission.ordered |= order.is_some() && order != first && !permission.is_order_late;
                 if let Some(since) = off_with_lock.take() {
                     hold!(lock_survives_reboot(self, since, shared.lock == LockSeen::Ours));
                 }
@@ -224,7 +236,9 @@ impl World {
     pub fn check_cluster_action(&mut self, node: usize, action: &Action) -> Result<(), Broken> {
         let permission = &mut self.history.nodes[node].permission;
         match action {
-            Action::Probe(Probe::SharedState { ask, .. }) => permission.shared_ask = *ask,
+            Action::Probe(Probe::SharedState { ask, .. }) => {
+                (permission.shared_ask, permission.asked_at) = (*ask, self.now)
+            }
             Action::Probe(Probe::Safety { ask, .. }) => {
                 permission.safety_ask = *ask;
                 // No supervisor can show the result of a check that the simulation has lost.

@@ -72,6 +72,7 @@
 
 mod apply;
 mod clock;
+mod cluster_stop;
 mod combined;
 mod coverage;
 mod driver;

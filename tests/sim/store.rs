@@ -200,9 +200,12 @@ impl World {
 
     /// Writes the presence of a supervisor, and reads the shared documents.
     pub fn exchange(&mut self, node: usize, presence: Presence) -> SharedOutcome {
-        let witnesses = self.others(node).filter(|_| !presence.silent.is_empty()).filter_map(|other| {
-            let Presence { session, silent, .. } = &self.store.presences[other].as_ref()?.presence;
-            Some(Witness { node: name(other), session: *session, silent: silent.clone() })
+        let needs_others =
+            !presence.silent.is_empty() || presence.status == Presence::STOPPING || self.store.cluster_stop.is_some();
+        let witnesses = self.others(node).filter(|_| needs_others).filter_map(|other| {
+            let witness = Witness::of(name(other), &self.store.presences[other].as_ref()?.presence);
+            let first_read = self.history.nodes[other].permission.first_read;
+            Some(Witness { started_after_stop: first_read.and_then(|(_, order)| order), ..witness })
         });
         let (witnesses, instance) = (witnesses.collect(), self.nodes[node].instance);
         if self.store.presences[node].as_ref().is_none_or(|it| it.instance != instance || it.presence != presence) {

@@ -82,6 +82,7 @@ impl World {
             is_settle_set: true,
             // With ZooKeeper this list only serves to watch the other machines.
             others: others.filter(|_| self.is_kraft() || self.is_maintenance()).map(name).collect(),
+            without_server: self.others(node).filter(|it| !self.nodes[*it].plan.roles.zookeeper).map(name).collect(),
             leaving: Vec::new(),
             dynamic: false,
             election_turn: None,

@@ -264,7 +264,10 @@ pub struct World {
 impl World {
     pub fn new(seed: u64, flaw: Option<Flaw>, tracing: Trace) -> World {
         let mut rng = Rng::new(seed);
-        let schedule = Schedule::new(seed, &mut rng);
+        World::of(Schedule::new(seed, &mut rng), rng, flaw, tracing)
+    }
+
+    pub fn of(schedule: Schedule, rng: Rng, flaw: Option<Flaw>, tracing: Trace) -> World {
         let nodes: Vec<Node> = schedule.nodes.iter().map(|plan| Node::new(*plan)).collect();
         let mut world = World {
             now: 0,
@@ -325,7 +328,11 @@ impl World {
 
     /// Runs the simulation to the end of the schedule.
     pub fn run(&mut self) -> Result<Counts, Broken> {
-        while self.stage != Stage::Done {
+        self.run_until(Time::MAX)
+    }
+
+    pub fn run_until(&mut self, end: Time) -> Result<Counts, Broken> {
+        while self.stage != Stage::Done && self.now < end {
             let queued = self.queue.peek().map(|Reverse(entry)| entry.at);
             let woken = (0..self.nodes.len()).filter_map(|n| self.nodes[n].wake().map(|at| (at, n))).min();
             match (queued, woken) {

@@ -68,7 +68,7 @@ pub struct Presence {
 }
 
 /// What a node publishes for people, and for the commands that they run. Supervisors decide only by `brake`,
-/// `waits_to_stop`, `withholds_finish`, `resources` and the codes of `shortages`.
+/// `waits_to_stop`, `started_after_stop`, `withholds_finish`, `resources` and the codes of `shortages`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeFacts {
@@ -242,7 +242,7 @@ impl Presence {
     pub const STOPPING: &str = "stopping";
 }
 
-/// What another node reports about its broker, and about machines that do not respond.
+/// What another node reports about its broker, about machines that do not respond, and about a stop of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witness {
     pub node: NodeName,
@@ -250,6 +250,21 @@ pub struct Witness {
     pub session: Option<SessionId>,
     /// Nodes that this witness has found dead.
     pub silent: Vec<NodeName>,
+    pub is_stopping: bool,
+    /// See [`NodeFacts::started_after_stop`].
+    pub started_after_stop: Option<i64>,
+}
+
+impl Witness {
+    pub fn of(node: NodeName, presence: &Presence) -> Witness {
+        Witness {
+            node,
+            session: presence.session,
+            silent: presence.silent.clone(),
+            is_stopping: presence.status == Presence::STOPPING,
+            started_after_stop: presence.facts.as_ref().and_then(|facts| facts.started_after_stop),
+        }
+    }
 }
 
 /// The result of reading the documents that the supervisors share.
@@ -270,8 +285,8 @@ pub struct SharedState {
     pub roll_seen: Box<super::RollSeen>,
     #[serde(rename = "power_down")]
     pub cluster_stop: Option<ClusterStop>,
-    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine, or
-    /// while this node stops; then the list is complete.
+    /// Reports from all other nodes that are present. They are only read while this node publishes a dead machine or
+    /// stops, or while there is an order to stop all nodes; then the list is complete.
     pub witnesses: Vec<Witness>,
     /// The upgrade of Kafka that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]

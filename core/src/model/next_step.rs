@@ -82,6 +82,7 @@ impl WaitReason {
             | R::StopNeedsQuorum
             | R::KafkaFirst { .. }
             | R::MemberFirst { .. } => "",
+            R::OthersFirst { .. } => "run kafka-node why there; to stop this node at once: kafka-node stop --now",
         };
         step.to_owned()
     }

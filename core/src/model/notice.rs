@@ -101,6 +101,7 @@ impl EventId {
     pub const ROLL_DONE: EventId = EventId(0x9a7b05a2_79a31077_19524802_4082f42f);
     pub const ROLL_FAILS: EventId = EventId(0x37cb507f_49047ae2_f17aef12_5409052d);
     pub const CLUSTER_STOP: EventId = EventId(0x0329efa0_de0b8684_3e075d32_7c0bb9b2);
+    pub const CLUSTER_STOP_MISSED: EventId = EventId(0x6f2c81d4_a7b34e09_93d5c0e8_1b47f6a2);
     pub const RECORDS_DROPPED: EventId = EventId(0xb1532a03_888a42e6_8e2ecee8_0e1b5322);
     pub const TROUBLE: EventId = EventId(0x5c6b7038_ecbcb0b2_5603dcd4_8daa0cc2);
     pub const WITHHELD: EventId = EventId(0xb0ab330a_31294dfb_820bf069_a72983e8);
@@ -257,6 +258,10 @@ pub enum Notice {
     RollFails { id: String, reason: String },
     #[error("stopping the whole cluster: {text}")]
     ClusterStop { text: String },
+    #[error(
+        "this node keeps running, because it has read the request to stop all nodes too late ({text}); to stop it: kafka-node stop"
+    )]
+    ClusterStopMissed { text: String },
     #[error("the node stopped{}", if *.clean { " cleanly" } else { "; at least one service did not shut down cleanly" })]
     Stopped { clean: bool },
 }
@@ -390,6 +395,7 @@ impl Notice {
             Notice::RollDone { .. } => (Info, None, EventId::ROLL_DONE),
             Notice::RollFails { .. } => (Error, None, EventId::ROLL_FAILS),
             Notice::ClusterStop { .. } => (Warning, None, EventId::CLUSTER_STOP),
+            Notice::ClusterStopMissed { .. } => (Warning, None, EventId::CLUSTER_STOP_MISSED),
             Notice::Stopped { clean: true } => (Info, None, EventId::STOPPED),
             Notice::Stopped { clean: false } => (Warning, None, EventId::STOPPED_UNCLEANLY),
         }

@@ -249,6 +249,9 @@ pub enum WaitReason {
     /// Without a quorum this node's broker would hang during its shutdown until it is killed.
     #[error("{} keeps running until Kafka has stopped", .role.name())]
     KafkaFirst { role: Role },
+    /// In a stop of all nodes: they need ZooKeeper to read the order, or to stop their broker.
+    #[error("ZooKeeper keeps running until these nodes have stopped: {}", List(.nodes, ", "))]
+    OthersFirst { nodes: Vec<NodeName> },
     /// Kafka waits for the quorum member on this node. If the other members are ready, but this one does not join them
     /// in time, Kafka starts without it.
     #[error("Kafka is waiting for {} to be ready", .role.name())]
@@ -358,6 +361,7 @@ impl WaitReason {
             WaitReason::SessionExpired => "session-expired",
             WaitReason::StopNeedsQuorum => "stop-needs-quorum",
             WaitReason::KafkaFirst { .. } => "kafka-first",
+            WaitReason::OthersFirst { .. } => "others-first",
             WaitReason::MemberFirst { role: Role::Controller } => "controller-first",
             WaitReason::MemberFirst { .. } => "zookeeper-first",
         }

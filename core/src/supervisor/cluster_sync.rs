@@ -1,32 +1,29 @@
 //! The exchange with the other nodes. The node publishes its presence (its health, and a machine that it has found
 //! dead), and reads the documents that all nodes share: the maintenance lock, the rolling restart, and an order to stop
 //! all nodes. `Supervisor::advance` calls it after every event. This node's step in a rolling restart is in
-//! `roll_step`, and `settling` tells when it is back.
+//! `roll_step`, and `settling` tells when it is back. `cluster_stop` follows the order.
 //!
 //! # Invariants
 //! - The node releases the lock only when it is back, and has no step of a rolling restart left to finish.
 //! - Preferred leaders are elected before the lock is released, never after.
-//! - An order to stop all nodes that existed when this supervisor started is not followed: the cluster has been down
-//!   since.
 
 use std::time::Duration;
 
 use crate::model::{
-    Automatic, Binds, LockSeen, Moment, Notice, Presence, Role, Roles, RollTask, RunId, SharedOutcome, SharedState,
-    StopCause, WaitReason,
+    Automatic, LockSeen, Moment, Notice, Presence, Role, Roles, RollTask, RunId, SharedOutcome, SharedState, WaitReason,
 };
 
+use super::cluster_stop::StopOrder;
 use super::down_request::{DownRequest, Purpose};
-use super::event::{Action, Probe};
+use super::event::Probe;
 use super::leaving::Leaving;
 use super::node::Supervisor;
 use super::policy::{
     EPOCH_INTERVAL, EPOCHS_WITHIN, JOINED_FOR, JOINED_INTERVAL, LOCK_AGAIN, SHARED_INTERVAL, TOPIC_INTERVAL,
-    WITNESS_INTERVAL,
+    WAIT_INTERVAL, WITNESS_INTERVAL,
 };
 use super::poll_timer::{PollTimer, earliest};
 use super::roll_step::RollStep;
-use super::stop::After;
 
 /// What is known of the other nodes, and the exchanges in progress.
 #[derive(Debug, Default)]
@@ -41,11 +38,7 @@ pub(super) struct ClusterSync {
     pub(super) shared: Option<SharedState>,
     /// The last read has failed, or there is no quorum for one.
     pub(super) is_unread: bool,
-    /// The order to stop all nodes that existed at the first read; `None` before that read.
-    first_order: Option<Option<i64>>,
-    /// The number of an order to stop all nodes that was read once. In KRaft mode the node follows it at the next read:
-    /// a node that stops sooner may break the quorum before the others have read the order.
-    read_once: Option<i64>,
+    pub(super) stop: StopOrder,
     /// Polls the release of the lock; idle if the lock is not being released.
     pub(super) unlock: PollTimer,
     /// The machine powers off, according to the request to go down.
@@ -96,12 +89,6 @@ impl Supervisor {
         let returns = matches!(task, Some(RollTask::Finish { this_life: false, .. }));
         let is_relapsing = returns && !healthy && self.has_had_trouble();
         Presence { healthy, status, powers_off, session, silent, is_steady, is_relapsing, ..Presence::default() }
-    }
-
-    /// The number of the order to stop all nodes that is older than this supervisor, while that order is stored.
-    pub fn started_after_stop(&self) -> Option<i64> {
-        let stored = self.cluster.shared.as_ref()?.cluster_stop.as_ref()?.number;
-        self.cluster.first_order?.filter(|first| *first == stored)
     }
 
     /// Reads the shared documents now, because they have changed.
@@ -157,24 +144,12 @@ impl Supervisor {
         known < self.machines.count() && self.has_broker_joined_within(now, EPOCHS_WITHIN)
     }
 
-    /// The shared documents can no longer be read. If there was an order to stop all nodes, the nodes that read it
-    /// sooner have stopped.
-    fn follow_stopped_nodes(&mut self, now: Moment) {
-        if self.cluster.read_once.take().is_some() && self.can_follow_order() {
-            self.handle_stop(now, StopCause::ClusterStop);
-        }
-    }
-
-    /// Whether the node can still follow an order to stop all nodes: it is not stopping, or only to restart in place.
-    fn can_follow_order(&self) -> bool {
-        self.leaving.stop().is_none_or(|stop| matches!(stop.after, After::Restart(_)))
-    }
-
     /// Handles the shared documents, as just read.
     pub(super) fn handle_shared_state(&mut self, now: Moment, ask: u64, outcome: SharedOutcome) {
         if !self.cluster.exchange.is_answer(ask) {
             return;
         }
+        let asked_at = self.cluster.exchange.sent_at().unwrap_or(now);
         if let SharedOutcome::Seen(shared) = &outcome {
             self.count_witnesses(now, &shared.witnesses);
         }
@@ -190,6 +165,7 @@ impl Supervisor {
                 Role::Controller => TOPIC_INTERVAL,
                 // A failed read may mean that a machine is vanishing, and with it the ZooKeeper server of this session.
                 Role::ZooKeeper | Role::Kafka if unread => WITNESS_INTERVAL,
+                Role::ZooKeeper | Role::Kafka if !self.awaited_by_server(now).is_empty() => WAIT_INTERVAL,
                 Role::ZooKeeper | Role::Kafka => self.machines.witness_interval().unwrap_or(SHARED_INTERVAL),
             },
         );
@@ -201,7 +177,7 @@ impl Supervisor {
         if std::mem::take(&mut self.cluster.has_missed_change) {
             self.cluster.exchange.bring_forward(now);
         }
-        self.follow_order(now, &shared);
+        self.follow_order(now, asked_at, &shared);
         let current_roll = match &shared.roll {
             RollTask::Rest => "",
             RollTask::Begin { id, .. } | RollTask::Finish { id, .. } => id,
@@ -212,43 +188,6 @@ impl Supervisor {
             self.leaving = Leaving::Staying; // the rolling restart was cancelled
         }
         self.cluster.shared = Some(shared);
-    }
-
-    /// Follows an order to stop all nodes, or withdraws one that was carried out.
-    fn follow_order(&mut self, now: Moment, shared: &SharedState) {
-        let order = shared.cluster_stop.as_ref().map(|order| order.number);
-        if self.cluster.first_order.is_none() && order.is_some() {
-            // The order waives the safety check until the presence says that this node has started since.
-            self.cluster.exchange.bring_forward(now);
-        }
-        let initial_order = *self.cluster.first_order.get_or_insert(order);
-        // ZooKeeper needs no second read: it is read twice as often, and its quorum takes longer to stop.
-        let reads_twice = self.out.policy.quorum == Role::Controller;
-        let is_bound = shared.cluster_stop.as_ref().is_some_and(|order| match order.binds {
-            Binds::All => true,
-            Binds::PoweringOff => self.cluster.powers_off,
-            Binds::Nobody => false,
-        });
-        let is_new = is_bound && initial_order != order;
-        let previous_read = std::mem::replace(&mut self.cluster.read_once, order.filter(|_| reads_twice && is_new));
-        match &shared.cluster_stop {
-            Some(order) if is_new && self.can_follow_order() => {
-                let is_second_read = previous_read == Some(order.number);
-                if !is_second_read {
-                    self.out.say(Notice::ClusterStop { text: order.text.clone() });
-                }
-                // A node that is already going down does not wait for the second read. After a restart in place it
-                // would ignore the order as outdated.
-                let is_going_down = matches!(self.leaving, Leaving::Asking(_) | Leaving::Stopping(_));
-                if !reads_twice || is_second_read || is_going_down {
-                    self.handle_stop(now, StopCause::ClusterStop);
-                }
-            }
-            Some(_) if initial_order == order && self.settling.has_settled(now, self.out.policy.settle) => {
-                self.out.act(Action::WithdrawClusterStop);
-            }
-            Some(_) | None => {}
-        }
     }
 
     /// Handles the result of releasing the lock.

@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants))]
 
 mod access;
+mod cluster_stop;
 mod cluster_sync;
 mod combined;
 mod down_request;

@@ -59,6 +59,8 @@ pub struct Policy {
     pub is_settle_set: bool,
     /// Every other node, in the configuration's order.
     pub others: Vec<NodeName>,
+    /// The nodes that have no ZooKeeper server.
+    pub without_server: Vec<NodeName>,
     /// How long the sessions of the broker's last run are renewed, because it should lead after a power cut.
     pub renews_for: Option<Duration>,
     /// The nodes with `leaves`.
@@ -275,6 +277,9 @@ pub const SHARED_INTERVAL: Duration = Duration::from_secs(5);
 /// While another node holds the lock, or after a failed read, the interval is [`LOCK_AGAIN`], because a change is
 /// likely soon.
 pub const TOPIC_INTERVAL: Duration = Duration::from_secs(10);
+/// If a node has not read the documents for longer, the cluster may have stopped and started meanwhile. This leaves room
+/// for one lost reply after a [`TOPIC_INTERVAL`].
+pub const ORDER_FRESH: Duration = Duration::from_secs(30);
 /// Replaces [`LOCK_AGAIN`] after a failed read, for [`JOINED_FOR`] after a broker has joined: within that time the topic
 /// is created or gets its leaders.
 pub(super) const JOINED_INTERVAL: Duration = Duration::from_millis(250);
@@ -343,6 +348,7 @@ impl Policy {
             settle: config.reboot.settle,
             is_settle_set: config.reboot.is_settle_set,
             others: config.nodes.iter().map(|node| node.name.clone()).filter(|name| *name != this.name).collect(),
+            without_server: config.nodes.iter().filter(|it| !it.roles.zookeeper).map(|it| it.name.clone()).collect(),
             renews_for: None,
             leaving: config.nodes.iter().filter(|node| node.leaves).map(|node| node.name.clone()).collect(),
             election_turn: config

@@ -171,7 +171,12 @@ impl Supervisor {
         };
         match service.role() {
             Role::ZooKeeper | Role::Controller if stops && reasons.is_empty() => {
-                reasons.push(WaitReason::KafkaFirst { role: service.role() });
+                let nodes = self.awaited_by_server(now);
+                reasons.push(if self.jvms.broker().is_over() && !nodes.is_empty() {
+                    WaitReason::OthersFirst { nodes }
+                } else {
+                    WaitReason::KafkaFirst { role: service.role() }
+                });
             }
             Role::Kafka if matches!(service.state, State::Waiting(_)) => {
                 if let Some(fencing) =

@@ -1,5 +1,5 @@
 //! The stop of the node: first Kafka (delayed while it starts or recovers), then ZooKeeper, then the supervisor exits.
-//! The node does not wait for other nodes.
+//! The node waits for other nodes only if all of them stop (`cluster_stop`).
 //! `node` passes the stop request in; the gate (the safety check in `down_request`) may delay it. This file also stops
 //! single JVMs: SIGTERM, a grace period that is extended while the stop progresses (`kill_timer`), then SIGKILL, which
 //! is repeated. A JVM that survives SIGKILL is abandoned: it stays in the record of runs, so the next supervisor adopts
@@ -44,7 +44,7 @@ pub(super) struct Stop {
     /// When it was first requested.
     pub(super) since: Moment,
     /// A second stop request arrived: skip all waits.
-    no_waits: bool,
+    pub(super) no_waits: bool,
     /// `kafka-node recover` has requested the restart.
     is_recovery: bool,
     /// The delay of Kafka's stop was announced.
@@ -159,6 +159,9 @@ impl Supervisor {
         if !given_up && self.fencing.pending_since().is_some_and(|since| now.since(since) < FENCE_AT_STOP) {
             return; // close the dead broker's session while ZooKeeper is still running
         }
+        if !self.awaited_by_server(now).is_empty() {
+            return;
+        }
         let (reason, grace) = (self.signal_reason(), self.out.policy.zookeeper_grace());
         members.iter().for_each(|role| self.jvms[*role].terminate(now, reason, grace, &mut self.out));
         if !self.jvms.iter().all(|service| service.is_over() || self.keeps(service.role())) {
@@ -196,7 +199,7 @@ impl Supervisor {
     /// When a wait within the stop ends that began at `since`: after one grace period, or when the machine's shutdown
     /// leaves no more time. All waits of a power-off share one short limit: they also delay the sync of the file
     /// systems.
-    fn end_of_wait(&self, since: Moment) -> Moment {
+    pub(super) fn end_of_wait(&self, since: Moment) -> Moment {
         let mut end = since + self.out.policy.grace;
         if let Some(requested) = self.shutdown.requested.filter(|_| self.shutdown.powers_off) {
             end = end.min(requested + self.out.policy.power_off_limit);
@@ -328,7 +331,9 @@ impl Supervisor {
         }
         if service.is_over() || self.keeps(Role::Kafka) {
             let fenced_by = self.fencing.pending_since().map(|since| since + FENCE_AT_STOP);
-            return fenced_by.filter(|at| *at > self.last_advance);
+            let awaits_others = !self.awaited_by_server(self.last_advance).is_empty();
+            let others_by = awaits_others.then(|| self.end_of_wait(stop.since));
+            return earliest([fenced_by.filter(|at| *at > self.last_advance), others_by]);
         }
         let live = service.live()?;
         Some((live.watch.last + DEFER_PATIENCE).min(self.end_of_wait(stop.since)))

@@ -65,6 +65,7 @@ fn policy(roles: Roles, other_member: Option<Role>, gate: Gate) -> Policy {
         settle: Duration::from_secs(60),
         is_settle_set: false,
         others: if roles.controller { vec![NodeName::new("kafkanode2")] } else { Vec::new() },
+        without_server: vec![NodeName::new("kafkanode4")],
         leaving: Vec::new(),
         election_turn: None,
         first_run: RunId(1),

@@ -8,13 +8,12 @@ use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::NodeIdentity;
 use crate::cluster::documents::json::ParseError;
 use crate::cluster::documents::lock::LockDoc;
-use crate::cluster::documents::presence::witness;
 use crate::cluster::documents::procedure::stopped_work;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::signature::ReplayGuard;
 use crate::machine::deadline::Deadline;
 use crate::model::{
-    Binds, ChangeSeen, LockSeen, NodeName, Presence, RollTask, SharedOutcome, SharedState, UpgradeSeen,
+    Binds, ChangeSeen, LockSeen, NodeName, Presence, RollTask, SharedOutcome, SharedState, UpgradeSeen, Witness,
 };
 
 use super::signer::Warrant;
@@ -34,7 +33,7 @@ pub(crate) struct FollowedDocuments {
     pub apply: Document,
     pub watchdog: Document,
     /// The presences of the other nodes that are online. With ZooKeeper only if this node needs their reports.
-    pub others: Vec<(NodeName, Vec<u8>)>,
+    pub others: Vec<Witness>,
     /// ZooKeeper has the quota that marks the brake, or a presence in the topic tells of it.
     pub is_braked: bool,
 }
@@ -187,7 +186,7 @@ fn shared_state<U: Procedure<Seen = UpgradeSeen>, A: Procedure<Seen = ChangeSeen
         roll_seen: Box::new(roll.as_ref().map(|roll| roll.seen_by(&me.node)).unwrap_or_default()),
         roll: roll.map_or(RollTask::Rest, |roll| roll.task_of(&me.node, &me.boot, &me.life)),
         cluster_stop,
-        witnesses: documents.others.into_iter().map(|(node, line)| witness(node, &line)).collect(),
+        witnesses: documents.others,
         damaged,
         unsigned,
         watchdog_off: watchdog::switch(&documents.watchdog.text).map(Box::new),

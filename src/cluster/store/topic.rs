@@ -28,7 +28,7 @@ use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::requests::Reason;
 use crate::client::zookeeper::znode::{APPLY, LOCK, ROLL, UPGRADE, WATCHDOG};
 use crate::cluster::documents::identity::{self, NodeIdentity};
-use crate::cluster::documents::presence::{age, tells_of_brake};
+use crate::cluster::documents::presence::{age, tells_of_brake, witness};
 use crate::cluster::documents::signature::Place;
 use crate::config::Config;
 use crate::logs::lock;
@@ -216,6 +216,7 @@ impl Topic {
             others => others?,
         };
         let is_braked = others.iter().any(|(_, presence)| tells_of_brake(presence));
+        let others = others.into_iter().map(|(node, presence)| witness(node, &presence)).collect();
         Ok(FollowedDocuments { lock, roll, cluster_stop, upgrade, apply, watchdog, others, is_braked })
     }
 

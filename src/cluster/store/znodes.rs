@@ -35,7 +35,7 @@ use crate::cluster::documents::json;
 use crate::cluster::documents::presence::{self, OnlineNode, age};
 use crate::cluster::documents::signature::{Place, Signature};
 use crate::machine::clock::unix_millis;
-use crate::model::{BrokerId, NodeName, Presence};
+use crate::model::{BrokerId, NodeFacts, NodeName, Presence, Witness};
 
 use super::handover::has_moved;
 use super::last_known::LastPresences;
@@ -127,7 +127,11 @@ impl ZooKeeperSession {
                 // The documents matter more than the facts. The next exchange tries again.
                 let _ = write_presence(&client, path, published.stat, line, self.protects()).await;
             }
-            let others = if needs_others { others(&client, &me.node).await? } else { Vec::new() };
+            let others = match cluster_stop.stat {
+                Some(_) => with_starts(&client, others(&client, &me.node).await?).await?,
+                None if needs_others => others(&client, &me.node).await?,
+                None => Vec::new(),
+            };
             let brake = brake.await.ok().and_then(|znode| ConfigZnode::parse(&marker, &znode.data).ok());
             Ok(FollowedDocuments {
                 is_braked: brake.is_some_and(|it| !it.config.is_empty()),
@@ -285,10 +289,22 @@ async fn write_presence(
 }
 
 /// The presences of all other nodes.
-async fn others(client: &Client, me: &NodeName) -> Result<Vec<(NodeName, Vec<u8>)>, StoreError> {
+async fn others(client: &Client, me: &NodeName) -> Result<Vec<Witness>, StoreError> {
     let znodes = presences(client).await?;
     let others = znodes.into_iter().filter(|(node, _)| node != me);
-    Ok(others.map(|(node, znode)| (node, znode.data)).collect())
+    Ok(others.map(|(node, znode)| presence::witness(node, &znode.data)).collect())
+}
+
+/// Adds after which order to stop all nodes each of the `others` has started. That is among its facts, which have a znode
+/// of their own.
+async fn with_starts(client: &Client, mut others: Vec<Witness>) -> Result<Vec<Witness>, StoreError> {
+    // All requests are sent at once.
+    let reads: Vec<_> = others.iter().map(|other| read(client, &facts_path(&other.node))).collect();
+    for (other, znode) in others.iter_mut().zip(reads) {
+        let facts: NodeFacts = json::parse(&znode.await?.data, "the facts").unwrap_or_default();
+        other.started_after_stop = facts.started_after_stop;
+    }
+    Ok(others)
 }
 
 fn broker_ids(names: Result<Vec<String>, Error>) -> Result<Vec<BrokerId>, Error> {

@@ -145,11 +145,12 @@ pub fn roll_touches_each_node_once(roll: &Roll, node: usize) -> Verdict {
     require(roll.steps_left[node] >= 0, || format!("{} repeats its step", name(node)))
 }
 
-/// A supervisor that read the shared documents before the order, and can read them now, must stop.
+/// A supervisor that read the shared documents shortly before the order, and can read them now, must stop.
 pub fn a_cluster_stop_is_followed(world: &World, node: usize) -> Verdict {
     // In the worst case a third of all requests fail, and a lost reply costs ten seconds.
     let Some(since) = world.history.order_readable.filter(|since| since + 2 * MIN < world.now) else { return Ok(()) };
-    let older = world.history.nodes[node].permission.first_read.is_some_and(|(at, _)| at < since);
+    let permission = &world.history.nodes[node].permission;
+    let older = permission.first_read.is_some_and(|(at, _)| at < since) && !permission.is_order_late;
     let connected = world.nodes[node].disconnected_until() + MIN < world.now && world.ensemble.joined & bit(node) != 0;
     require(!(older && connected && world.nodes[node].is_staying()), || format!("{} ignores the order", name(node)))
 }

@@ -331,8 +331,8 @@ impl World {
     fn exchange(&mut self, node: usize, presence: Presence) -> SharedState {
         presence.silent.iter().for_each(|other| self.only_a_dead_machine_is_accused(node, index(other)));
         let witness = |(other, it): (usize, &Node)| {
-            let Presence { session, silent, .. } = it.presence.clone().filter(|_| other != node)?;
-            Some(Witness { node: name(other), session, silent })
+            let presence = it.presence.as_ref()?;
+            (other != node).then(|| Witness::of(name(other), presence))
         };
         let readable =
             if presence.silent.is_empty() && self.controllers.is_none() { &[] } else { self.nodes.as_slice() };

@@ -89,7 +89,7 @@ pub fn differing_clocks<'a>(nodes: impl Iterator<Item = &'a OnlineNode>) -> Vec<
 /// Reads from the presence of another node which machines it cannot reach. One that cannot be parsed reports none.
 pub fn witness(node: NodeName, data: &[u8]) -> Witness {
     let presence: Presence = json::parse(data, "the presence").unwrap_or_default();
-    Witness { node, session: presence.session, silent: presence.silent }
+    Witness::of(node, &presence)
 }
 
 /// Whether the node with this presence sees the brake for producers, or asks for it.

@@ -3,6 +3,7 @@
 use kafka_node_core::cluster::documents::roll::RollDoc;
 use kafka_node_core::model::{
     Binds, Caution, ClusterStop, JvmCounters, MarkOutcome, Notice, RollVerb, SafetyOutcome, StepResult, SystemOutcome,
+    Witness,
 };
 
 use super::*;
@@ -91,11 +92,15 @@ impl Driver {
     }
 
     fn reads_with(&mut self, roll: RollTask, cluster_stop: Option<ClusterStop>) {
+        self.reads_beside(roll, cluster_stop, Vec::new());
+    }
+
+    fn reads_beside(&mut self, roll: RollTask, cluster_stop: Option<ClusterStop>, witnesses: Vec<Witness>) {
         let shared = SharedState {
             lock: LockSeen::Ours,
             roll,
             cluster_stop,
-            witnesses: Vec::new(),
+            witnesses,
             upgrade: None,
             change: None,
             damaged: Vec::new(),
@@ -417,6 +422,55 @@ fn an_order_to_stop_all_nodes_stops_only_those_that_it_binds() {
         driver.works(6, &if powers_off { POWER_OFF } else { SystemOutcome::Staying });
         driver.reads_with(RollTask::Rest, Some(ClusterStop { number: 1, text: "requested".to_owned(), binds }));
         assert_eq!(driver.ends(Role::Kafka), stops, "{binds:?}, {powers_off}");
+    }
+}
+
+fn order() -> Option<ClusterStop> {
+    Some(ClusterStop { number: 7, text: "requested".to_owned(), binds: Binds::All })
+}
+
+fn other(node: &str) -> Witness {
+    Witness {
+        node: NodeName::new(node),
+        session: None,
+        silent: Vec::new(),
+        is_stopping: false,
+        started_after_stop: None,
+    }
+}
+
+#[test]
+fn an_order_to_stop_all_nodes_is_not_followed_if_the_cluster_may_have_started_again() {
+    for (unread, started_after_stop, stops) in
+        [(20, None, true), (20, Some(6), true), (20, Some(7), false), (40, None, false)]
+    {
+        let mut driver = Driver::new(Roles::BOTH);
+        serve(&mut driver);
+        driver.reads(RollTask::Rest);
+        driver.works(unread, &SystemOutcome::Staying);
+        driver.reads_beside(RollTask::Rest, order(), vec![Witness { started_after_stop, ..other("kafkanode2") }]);
+        assert_eq!(driver.says("too late"), !stops, "{unread} s, {started_after_stop:?}");
+        driver.works(6, &SystemOutcome::Staying);
+        driver.reads_with(RollTask::Rest, order());
+        assert_eq!(driver.ends(Role::Kafka), stops, "{unread} s, {started_after_stop:?}");
+    }
+}
+
+#[test]
+fn in_a_stop_of_all_nodes_zookeeper_waits_for_those_that_need_it_but_not_forever() {
+    let stopping = |node| Witness { is_stopping: true, ..other(node) };
+    for (witness, waits) in
+        [(other("kafkanode2"), true), (stopping("kafkanode2"), false), (stopping("kafkanode4"), true)]
+    {
+        let mut driver = Driver::new(Roles::only(Role::ZooKeeper));
+        driver.quorum();
+        driver.reads(RollTask::Rest);
+        driver.works(6, &SystemOutcome::Staying);
+        driver.reads_beside(RollTask::Rest, order(), vec![witness.clone()]);
+        driver.works(290, &SystemOutcome::Staying);
+        assert_eq!(driver.ends(Role::ZooKeeper), !waits, "{witness:?}");
+        driver.works(11, &SystemOutcome::Staying);
+        assert!(driver.ends(Role::ZooKeeper), "{witness:?}");
     }
 }
 

@@ -202,10 +202,7 @@ impl World {
     fn shared_state(&self, node: usize) -> SharedState {
         let own = name(node);
         let [machine, boot, life] = self.identity(node);
-        let witness = |other: usize| {
-            let Presence { session, silent, .. } = &self.stored(other)?.state;
-            Some(Witness { node: name(other), session: *session, silent: silent.clone() })
-        };
+        let witness = |other: usize| Some(Witness::of(name(other), &self.stored(other)?.state));
         let mut brakes = self.all().filter_map(|it| self.stored(it)?.facts.brake);
         SharedState {
             lock: self.documents.lock.seen(&machine, &own),
