@@ -188,6 +188,7 @@ async fn request_cluster_stop(config: &Config, store: &Store, because: &str, yes
         return exit;
     }
     let by = user_and_node(config);
+    store.outrank_earlier_stops(&online).await;
     match store.order_cluster_stop(&by, because, REQUEST_TIMEOUT).await {
         Ok(message) => {
             log_change(&format!("a stop of all nodes was requested by {by}, because: {because}"));

@@ -110,6 +110,9 @@ pub struct NodeFacts {
     /// The number of the order to stop all nodes after which this supervisor has started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_after_stop: Option<i64>,
+    /// The serial number of the last signed order to stop all nodes that it has seen. It ignores a lower one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_serial: Option<u64>,
     /// The log directory for whose slow disk the broker is taken out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub taken_out: Option<String>,

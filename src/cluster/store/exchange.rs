@@ -80,7 +80,10 @@ impl Store {
         let deadline = Deadline::after(limit);
         let warrant = self.signer.warrant().await;
         let mut presence = presence.clone();
-        presence.facts.iter_mut().for_each(|facts| facts.keys = Some(warrant.keys.fingerprints()));
+        if let Some(facts) = &mut presence.facts {
+            facts.keys = Some(warrant.keys.fingerprints());
+            facts.stop_serial = warrant.replay_guard.serial(CLUSTER_STOP);
+        }
         let documents = match self.announce(me, &presence, deadline.left()).await {
             Ok(documents) => documents.examined(&warrant),
             Err(error) => return SharedOutcome::Unread(error.to_string()),

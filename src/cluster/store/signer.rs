@@ -99,6 +99,13 @@ impl Signer {
         self.unless_busy(Signer::write).await;
     }
 
+    /// Signs the next document at `path` with a higher number than `serial`. That has no signature, so it is not written
+    /// to the file: only a command may call this.
+    pub(super) async fn sign_above(self: &Arc<Self>, path: &str, serial: u64) {
+        self.warrant().await;
+        lock(&self.known).iter_mut().for_each(|known| known.replay_guard.note(path, serial, ""));
+    }
+
     async fn unless_busy(self: &Arc<Self>, work: fn(&Signer, &mut ReplayGuard)) {
         if let Ok(stored) = Arc::clone(&self.files).try_lock_owned() {
             let _ = timeout(LATER_LIMIT, self.access(stored, work)).await;

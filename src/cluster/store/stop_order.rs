@@ -9,14 +9,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::json::{self, ParseError};
+use crate::cluster::documents::presence::OnlineNode;
 use crate::model::{ALL_POWER_OFF, Binds, ClusterStop};
 
 use super::{CLUSTER_STOP, Document, Store, StoreError};
 
 /// The beginning of `by` in an order that no person has given.
 const BY_NODE: &str = "kafka-node of ";
+/// Any client may have written a presence, and must not use up the serial numbers.
+const HIGHEST_SERIAL: u64 = u64::MAX / 2;
 
 impl Store {
+    /// Lets the next order pass the replay guards of the nodes that are `online`. A withdrawn order leaves no serial
+    /// number in the store, and this machine may be new, or its clock behind that of the last order.
+    pub async fn outrank_earlier_stops(&self, online: &[OnlineNode]) {
+        let serials = online.iter().filter_map(|node| node.facts.stop_serial);
+        if let Some(serial) = serials.filter(|serial| *serial < HIGHEST_SERIAL).max() {
+            self.signer.sign_above(CLUSTER_STOP, serial).await;
+        }
+    }
+
     /// Orders every node to stop, within `limit`. Replaces an earlier order. Returns the order as a text for people.
     pub async fn order_cluster_stop(&self, by: &str, because: &str, limit: Duration) -> Result<String, StoreError> {
         let order = SignedCommand { by: by.to_owned(), because: because.to_owned(), since: wall_clock() };

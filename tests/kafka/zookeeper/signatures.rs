@@ -86,8 +86,34 @@ async fn the_order_to_stop_waives_the_safety_check_only_until_a_node_has_started
     for (started_after, code) in [(number - 1, 0), (number, 1)] {
         let store =
             publishing(&room, NodeFacts { started_after_stop: Some(started_after), ..NodeFacts::default() }).await;
+        let other = state(&room).await.witnesses.into_iter().find(|it| it.node == identity(2).node);
+        assert_eq!(other.and_then(|it| it.started_after_stop), Some(started_after));
         machine.check("can-reboot", code, &[]);
         store.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_machine_stops_a_node_that_has_seen_an_order_from_the_future() {
+    let room = Room::new("order-serial").await;
+    let node = publishing(&room, NodeFacts::default()).await;
+    let binds = async || {
+        let presence = Presence { facts: Some(Box::default()), ..Presence::default() };
+        match node.exchange::<UpgradeDoc, ApplyDoc>(&identity(2), &presence, LIMIT).await {
+            SharedOutcome::Seen(shared) => shared.cluster_stop.map(|it| it.binds),
+            SharedOutcome::Unread(reason) => panic!("unread: {reason}"),
+        }
+    };
+    // The first order gets the serial number of a clock that is far ahead.
+    for forced in [Some(1 << 50), None] {
+        let machine = room.store();
+        let mut online = Vec::from_iter(machine.presences(LIMIT).await.expect("presences").into_iter().flatten());
+        online[0].facts.stop_serial = forced.or(online[0].facts.stop_serial);
+        machine.outrank_earlier_stops(&online).await;
+        machine.order_cluster_stop("ops", "rack moves", LIMIT).await.expect("an order");
+        assert_eq!(binds().await, Some(Binds::All), "{forced:?}");
+        assert_eq!(machine.withdraw_cluster_stop(LIMIT).await, Ok(true));
+        assert_eq!(binds().await, None);
     }
 }
 

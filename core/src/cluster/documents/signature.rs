@@ -92,8 +92,12 @@ impl ReplayGuard {
     /// For the document that follows the one with the serial number `current`. The clock, in milliseconds, only helps a
     /// new machine that finds no signed document.
     pub fn next_serial(&self, path: &str, current: Option<u64>, clock: u64) -> u64 {
-        let latest = current.max(self.0.get(path).map(|seen| seen.serial));
+        let latest = current.max(self.serial(path));
         latest.map_or(0, |serial| serial.saturating_add(1)).max(clock)
+    }
+
+    pub fn serial(&self, path: &str) -> Option<u64> {
+        self.0.get(path).map(|seen| seen.serial)
     }
 
     pub fn id(&self, path: &str) -> Option<&str> {
