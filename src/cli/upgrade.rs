@@ -15,9 +15,11 @@ use clap::{Args, Subcommand};
 use crate::apply::document::ApplyDoc;
 use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::documents::workflow::OperatorOrder;
+use crate::cluster::store::readers::Readers;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust};
 use crate::config::Config;
+use crate::diagnosis::readers::running_readers;
 use crate::machine::deadline::Deadline;
 use crate::model::{Role, systemd_span};
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -95,6 +97,9 @@ pub(super) struct UpgradeArgs {
     /// Also load an edit of the configuration that cannot be undone, such as a shorter retention
     #[arg(long)]
     allow_irreversible: bool,
+    /// From ZooKeeper to Kafka 4: go on although a consumer group reads every topic, and so may get kafka-node's own records
+    #[arg(long, requires = "to")]
+    allow_readers: bool,
     /// Do not wait for the end
     #[arg(long)]
     detach: bool,
@@ -116,6 +121,9 @@ enum UpgradeVerb {
         /// Do not ask for confirmation
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Leave ZooKeeper although a consumer group reads every topic, and so may get kafka-node's own records
+        #[arg(long)]
+        allow_readers: bool,
     },
     /// End after the current node; every node keeps its release
     Abort,
@@ -134,8 +142,12 @@ fn soak(text: &str) -> Result<Duration, String> {
 impl UpgradeArgs {
     pub(super) fn consent(&self, terminal: consent::Terminal) -> Consent {
         let &UpgradeArgs { dry_run, allow_irreversible, .. } = self;
-        let yes = self.yes || matches!(self.verb, Some(UpgradeVerb::Resume { yes: true }));
+        let yes = self.yes || matches!(self.verb, Some(UpgradeVerb::Resume { yes: true, .. }));
         Consent { terminal, yes, dry_run, allow_irreversible, reversible: false }
+    }
+
+    fn allows_readers(&self) -> bool {
+        self.allow_readers || matches!(self.verb, Some(UpgradeVerb::Resume { allow_readers: true, .. }))
     }
 
     fn options(&self) -> Options {
@@ -174,6 +186,7 @@ pub(super) fn upgrade(config: &Config, source: &SourceArgs, args: &UpgradeArgs) 
             store,
             consent,
             together: args.together,
+            allows_readers: args.allows_readers(),
             declined: Cell::new(Exit::No),
             first,
             plan: RefCell::default(),
@@ -243,6 +256,7 @@ struct Terminal<'a> {
     store: &'a Store,
     consent: Consent,
     together: TogetherArgs,
+    allows_readers: bool,
     /// The exit code if the operator did not agree.
     declined: Cell<Exit>,
     first: Opening,
@@ -310,6 +324,10 @@ impl Operator for Terminal<'_> {
     async fn preview_batches(&self) -> Vec<String> {
         let brokers = self.config.nodes_with(Role::Kafka).map(|node| node.name.clone()).collect();
         self.together.preview(self.config, brokers).await
+    }
+
+    async fn readers(&self) -> Readers {
+        if self.allows_readers { Readers::default() } else { running_readers(self.config).await }
     }
 }
 

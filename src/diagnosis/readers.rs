@@ -1,7 +1,7 @@
 //! Finds the consumer groups that read kafka-node's own topics. A subscription to `.*` leaves out only the topics that
 //! Kafka itself marks as internal, and a sink of Kafka Connect fails at the first record that it cannot convert.
 //!
-//! Only `check` and `takeover` ask, because that lists all groups. What cannot be read is no alarm.
+//! Only `check`, `takeover` and a migration ask, because that lists all groups. What cannot be read is no alarm.
 //!
 //! Effects: queries the brokers.
 
@@ -13,6 +13,8 @@ use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::client::kafka::broker::BrokerClient;
 use crate::client::kafka::group_topics::GroupTopics;
+use crate::cluster::store::CLUSTER_TIMEOUT;
+use crate::cluster::store::readers::Readers;
 use crate::cluster::store::topic_settings::{OTHER_TOPICS, PRESENCE_TOPIC, TOPIC};
 use crate::config::Config;
 use crate::machine::deadline::Deadline;
@@ -39,8 +41,19 @@ pub(super) async fn findings(config: &Config, limit: Duration) -> Vec<Finding> {
     groups.iter().filter_map(|group| finding(group, &tool)).take(MOST).collect()
 }
 
+/// The topics of the cluster, and which of them each group reads now.
+pub(crate) async fn running_readers(config: &Config) -> Readers {
+    let deadline = Deadline::after(CLUSTER_TIMEOUT);
+    let Ok((client, metadata)) = quickest_metadata(config, None, deadline).await else { return Readers::default() };
+    let groups = groups(&client, metadata.brokers.values(), &[], deadline).await;
+    Readers {
+        topics: metadata.topics.into_keys().collect(),
+        groups: groups.into_iter().map(|it| (it.group, it.assigned)).collect(),
+    }
+}
+
 /// The consumer groups of these brokers by name, with their offsets for the partitions of `topics`.
-pub(crate) async fn groups(
+async fn groups(
     client: &BrokerClient,
     brokers: impl Iterator<Item = &String>,
     topics: &[(String, Vec<i32>)],

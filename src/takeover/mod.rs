@@ -11,6 +11,4 @@ mod surroundings;
 pub mod switch;
 mod tree;
 
-pub use kafka_node_core::takeover::{
-    command, compare, irreversible, procedure, readers, reporting, service, steps, ties,
-};
+pub use kafka_node_core::takeover::{command, compare, irreversible, procedure, reporting, service, steps, ties};

@@ -24,6 +24,7 @@ use std::time::Duration;
 use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::cluster::documents::presence::{self, OnlineNode};
 use kafka_node_core::cluster::documents::roll::RollDoc;
+use kafka_node_core::cluster::store::readers::Readers;
 use kafka_node_core::config::{self, Config};
 use kafka_node_core::model::{Awaited, MigrationPhase, NodeFacts, NodeName, Release, Rng, WorkCommand};
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
@@ -118,6 +119,7 @@ pub struct World {
     has_lost_write: bool,
     /// The topic for the shared documents exists.
     has_topic: bool,
+    readers: Readers,
     /// The znodes of the controllers exist, so no broker can become the controller.
     has_znodes: bool,
     /// The stages for which a copy of ZooKeeper's data was made.
@@ -178,6 +180,7 @@ impl World {
             is_written: true,
             has_lost_write: false,
             has_topic: false,
+            readers: Readers::default(),
             has_znodes: false,
             copies: Vec::new(),
             agreed: false,

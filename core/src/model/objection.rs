@@ -104,6 +104,7 @@ codes! {
     NodeNotStopped: "node-not-stopped",
     Migrating: "migrating",
     MigrationUnsupported: "migration-unsupported",
+    TopicReaders: "topic-readers",
     ControllerPortClosed: "controller-port-closed",
     ControllersStopping: "controllers-stopping",
     PhaseLost: "phase-lost",

@@ -7,7 +7,6 @@ pub mod import;
 pub mod irreversible;
 pub mod owner;
 pub mod procedure;
-pub mod readers;
 pub mod reporting;
 pub mod service;
 pub mod steps;

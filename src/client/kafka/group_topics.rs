@@ -71,8 +71,13 @@ impl BrokerClient {
             let topics = Some(topics.iter().map(topic).collect());
             OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(topics)
         };
-        let request = api::OffsetFetchRequest::default().with_groups(groups.iter().map(group).collect());
-        let offsets: api::OffsetFetchResponse = self.call(FETCH, deadline.left(), &request).await?;
+        // A broker before Kafka 3.0 would refuse the request.
+        let offsets = if topics.is_empty() {
+            api::OffsetFetchResponse::default()
+        } else {
+            let request = api::OffsetFetchRequest::default().with_groups(groups.iter().map(group).collect());
+            self.call(FETCH, deadline.left(), &request).await?
+        };
         for group in &offsets.groups {
             let Some(found) = found.get_mut(&group.group_id) else { continue };
             let read = group.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.committed_offset >= 0));

@@ -37,7 +37,7 @@ pub(crate) mod watchdog;
 pub(crate) mod znodes;
 
 pub use kafka_node_core::cluster::store::{
-    REQUEST_TIMEOUT, claims, last_known, origin, presences, succession, tail, topic_settings, turns,
+    REQUEST_TIMEOUT, claims, last_known, origin, presences, readers, succession, tail, topic_settings, turns,
 };
 
 use std::collections::BTreeMap;

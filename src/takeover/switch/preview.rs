@@ -11,10 +11,11 @@ use crate::checks::{Finding, Weight, service_user, sorted, surroundings};
 use crate::client::kafka::bootstrap::quickest_metadata;
 use crate::cluster::preconditions::logins::keytabs;
 use crate::cluster::preconditions::questions::ask_directly;
+use crate::cluster::store::readers::Readers;
 use crate::cluster::store::{CLUSTER_TIMEOUT, REQUEST_TIMEOUT};
 use crate::config::Config;
 use crate::diagnosis::node::{access, examine};
-use crate::diagnosis::readers::groups;
+use crate::diagnosis::readers::running_readers;
 use crate::jvm::former::properties;
 use crate::machine::background::block_on;
 use crate::machine::deadline::Deadline;
@@ -29,7 +30,6 @@ use crate::takeover::import::effective;
 use crate::takeover::import::logging::READERS;
 use crate::takeover::irreversible::{forgotten, of_takeover, of_way_back};
 use crate::takeover::procedure::Facts;
-use crate::takeover::readers::Readers;
 use crate::takeover::service::{Jvm, OldService};
 use crate::takeover::steps::UNIT;
 
@@ -107,16 +107,7 @@ pub fn readers(config: &Config) -> Readers {
         return Readers::default();
     }
     let config = config.clone();
-    let ask = async move || {
-        let deadline = Deadline::after(CLUSTER_TIMEOUT);
-        let (client, metadata) = quickest_metadata(&config, None, deadline).await.ok()?;
-        let groups = groups(&client, metadata.brokers.values(), &[], deadline).await;
-        Some(Readers {
-            topics: metadata.topics.into_keys().collect(),
-            groups: groups.into_iter().map(|it| (it.group, it.assigned)).collect(),
-        })
-    };
-    block_on(Deadline::after(CLUSTER_TIMEOUT * 2), ask).flatten().unwrap_or_default()
+    block_on(Deadline::after(CLUSTER_TIMEOUT * 2), async move || running_readers(&config).await).unwrap_or_default()
 }
 
 /// The settings of this node's broker, if it responds. Blocks.

@@ -1,10 +1,14 @@
 //! Each command has each mishap at each of its requests. The operator then runs it again, or does not. In the last tests
 //! a colleague acts while the command waits for an answer.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState, StepState};
-use kafka_node_core::model::ObjectionCode::{NothingInProgress, OrderImpossible, OtherCommand, UpgradeInProgress};
+use kafka_node_core::cluster::store::readers::Readers;
+use kafka_node_core::model::ObjectionCode::{
+    NothingInProgress, OrderImpossible, OtherCommand, TopicReaders, UpgradeInProgress,
+};
 use kafka_node_core::model::StepResult;
 use kafka_node_core::upgrade::stages::document::Upgrade;
 use kafka_node_core::upgrade::work::command::Options;
@@ -256,6 +260,24 @@ fn with_colleague(world: World, typed: Typed, colleague: fn(&mut Schedule)) -> S
     let result = schedule.await_command().and_then(|()| schedule.settle());
     schedule.expect(result);
     schedule
+}
+
+#[test]
+fn a_group_that_reads_every_topic_refuses_only_the_commands_that_lead_to_our_topics() {
+    let topics = BTreeSet::from(["orders".to_owned()]);
+    let readers = Readers { groups: [("sink".to_owned(), topics.clone())].into(), topics };
+    let before_topics = during(Options { soak: Some(Duration::ZERO), ..to(KAFKA_4) }, Upgrade::waits_for_operator);
+    for (world, verb, is_refused) in [
+        (idle(), Verb::Begin(to(BRIDGE)), false),
+        (idle(), Verb::Begin(to(KAFKA_4)), true),
+        (during(to(KAFKA_4), Upgrade::waits_for_operator), Verb::Resume, false),
+        (before_topics.clone(), Verb::Resume, true),
+        (before_topics, Verb::Begin(Options::default()), false),
+    ] {
+        let mut schedule = Schedule::new(World { readers: readers.clone(), ..world });
+        let ended = schedule.run_to_end(&yes(verb.clone())).expect("an end");
+        assert!(if is_refused { has_code(&ended, TopicReaders) } else { ended.is_ok() }, "{verb:?}: {ended:?}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use kafka_node_core::cluster::documents::error::DocumentError;
 use kafka_node_core::cluster::documents::presence::OnlineNode;
 use kafka_node_core::cluster::documents::procedure::Procedure;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
+use kafka_node_core::cluster::store::readers::Readers;
 use kafka_node_core::model::{Moment, WorkTask};
 use kafka_node_core::upgrade::settings::stored::Stored;
 use kafka_node_core::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -398,6 +399,10 @@ impl Operator for Session {
 
     async fn preview_batches(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    async fn readers(&self) -> Readers {
+        self.link.world.borrow().readers.clone()
     }
 }
 

@@ -49,7 +49,7 @@ pub fn perform(task: &Task, binary: &Path, fetched: &Fetched, dir: &Path) -> Res
 
 /// Starts the upgrade, and prints each step that is done.
 fn migrate(task: &Task, cluster: &Cluster) -> Result<()> {
-    let options = ["upgrade", "--to", KAFKA_4, "--yes", "--soak", "0", "--through", "--detach"];
+    let options = ["upgrade", "--to", KAFKA_4, "--yes", "--soak", "0", "--through", "--allow-readers", "--detach"];
     let begun = cluster.run_command(0, 600, &options)?;
     ensure!(begun.status.success(), "`kafka-node upgrade` exited ({}): {}", begun.status, begun.summary());
     let mut shown = 0;

@@ -5,6 +5,7 @@ pub mod claims;
 pub mod last_known;
 pub mod origin;
 pub mod presences;
+pub mod readers;
 pub mod succession;
 pub mod tail;
 pub mod topic_settings;

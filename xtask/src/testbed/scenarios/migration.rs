@@ -103,7 +103,7 @@ fn change_topics_on_the_way(bed: &Bed<'_>, tools: &Tools, to: &str) -> Result<()
     reached(bed, BROKERS)?;
     tools.delete_topic("deleted")?;
     tools.create_topic("created", &["retention.ms=123456789"])?;
-    bed.node(2).command(&["kafka-node", "upgrade", "resume", "--yes"])?;
+    bed.node(2).command(&["kafka-node", "upgrade", "resume", "--yes", "--allow-readers"])?;
     ended(bed)?;
     let described = tools.output(TOPICS, &["--describe"])?;
     let partitions = |topic: &str| {

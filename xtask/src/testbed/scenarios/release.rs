@@ -111,7 +111,7 @@ pub fn upgrade_faults(bed: &Bed<'_>) -> Result<String> {
 }
 
 pub(super) fn begin(bed: &Bed<'_>, options: &[&str]) -> Result<()> {
-    let retry: &[&str] = if options.contains(&"--to") { &["--retry"] } else { &[] };
+    let retry: &[&str] = if options.contains(&"--to") { &["--retry", "--allow-readers"] } else { &[] };
     let command = [&["kafka-node", "upgrade", "--yes", "--detach"], options, retry].concat();
     bed.node(1).command(&command).map(|_| ())
 }

@@ -15,9 +15,10 @@ use std::time::Duration;
 use crate::cluster::documents::error::DocumentError;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::documents::workflow::OperatorOrder;
+use crate::cluster::store::readers::Readers;
 use crate::config::Config;
 use crate::model::Objection;
-use crate::model::ObjectionCode::NodeLeaves;
+use crate::model::ObjectionCode::{NodeLeaves, TopicReaders};
 use crate::plan::release_faults;
 use crate::upgrade::settings::stored::Stored;
 use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
@@ -67,6 +68,8 @@ pub trait Operator {
     async fn examine_files(&self) -> Result<Option<String>, CommandError>;
     /// The notes about what `--together` means for this cluster.
     async fn preview_batches(&self) -> Vec<String>;
+    /// The consumer groups that run; none if the operator has allowed them to read kafka-node's topics.
+    async fn readers(&self) -> Readers;
 }
 
 /// The options of `--to` and `--back`, apart from those of [`Consent`].
@@ -202,6 +205,9 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
                 Err(Unplanned::Needs(need)) => self.find_out(need, &intent.request, &mut known).await?,
             }
         };
+        if planned.upgrade.stages.contains(&Stage::Documents) && !known.documents_moved {
+            self.check_readers().await?;
+        }
         self.operator.show(&planned.upgrade, &notes(self.config, &planned, &intent.batch_notes));
         if planned.upgrade.stages.is_empty() {
             return Ok(Begun::NothingToDo);
@@ -252,6 +258,18 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let Some(node) = self.config.nodes.iter().find(|node| node.leaves) else { return Ok(()) };
         let help = "run kafka-node apply, then delete its [[node]]";
         Err(NodeLeaves.because(format!("cannot upgrade while {} leaves: {help}", node.name)).into())
+    }
+
+    /// Fails if a consumer group may subscribe to the topics that the migration creates.
+    async fn check_readers(&self) -> Result<(), CommandError> {
+        // Only super users see them there.
+        if self.config.security.enabled {
+            return Ok(());
+        }
+        match self.operator.readers().await.refusal() {
+            Some(refusal) => Err(CommandError::unchanged(TopicReaders.because(refusal))),
+            None => Ok(()),
+        }
     }
 
     /// The upgrade and the last rolling restart.

@@ -42,6 +42,10 @@ impl<D: Documents, S: Site, O: Operator> Command<'_, D, S, O> {
         let (doc, roll) = self.read().await.map_err(CommandError::unavailable)?;
         let waiting = doc.upgrade.filter(|upgrade| upgrade.waits_for_operator(roll.as_ref()));
         if let Some(upgrade) = &waiting {
+            // The plan may be weeks old.
+            if upgrade.awaits_leaving_zookeeper() {
+                self.check_readers().await?;
+            }
             let effect = match upgrade.stage() {
                 Some(stage) if !upgrade.awaits_leaving_zookeeper() => stage.to_string(),
                 Some(_) | None => "the cluster cannot return to ZooKeeper after it".to_owned(),

@@ -1,10 +1,10 @@
-//! Whether a takeover may create kafka-node's topics beside the consumer groups that run.
+//! Whether a takeover or a migration to KRaft may create kafka-node's topics beside the consumer groups that run.
 //!
 //! A classic group does not tell Kafka its pattern. So a group counts as a subscriber to `.*` if it reads every topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::store::topic_settings::{OTHER_TOPICS, TOPIC};
+use super::topic_settings::{OTHER_TOPICS, TOPIC};
 
 /// Java's consumer leaves these out of a pattern (`Topic.INTERNAL_TOPICS`).
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
@@ -20,7 +20,7 @@ pub struct Readers {
 }
 
 impl Readers {
-    /// Why the takeover must not begin, with the way out.
+    /// Why the topics must not be created, with the way out.
     pub fn refusal(&self) -> Option<String> {
         let topics = Vec::from_iter(self.topics.iter().filter(|topic| !INTERNAL.contains(&topic.as_str())));
         if topics.is_empty() {
