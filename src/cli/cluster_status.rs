@@ -16,6 +16,7 @@ use crate::diagnosis::Obstacle;
 use crate::diagnosis::cluster::{ClusterStatus, UNREAD, read_as, state};
 use crate::diagnosis::stall::{self, Scope};
 use crate::diagnosis::supervision;
+use crate::diagnosis::warning_of;
 use crate::machine::background::spawn_blocking;
 use crate::model::{Code, NodeFacts, Role, Span};
 use crate::report::ask;
@@ -24,7 +25,6 @@ use super::common::{Row, table, with_store};
 use super::display::colour::Colours;
 use super::display::repeat::{Reading, wait, watch};
 use super::status::StatusArgs;
-use super::why::warning_of;
 use super::{Exit, SourceArgs, cluster_resources, reload_running};
 
 const NO_CLUSTER_HELP: &str = "\n  help: to start a node: systemctl start kafka-node; during a takeover: kafka-node takeover; if it runs already: kafka-node why";

@@ -19,6 +19,7 @@ use crate::cluster::store::readers::Readers;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, StoreError, Trust};
 use crate::config::Config;
+use crate::diagnosis;
 use crate::diagnosis::readers::running_readers;
 use crate::machine::deadline::Deadline;
 use crate::model::{Role, systemd_span};
@@ -373,14 +374,23 @@ async fn status(config: &Config, store: &Store, json: bool) -> Exit {
             }
         }
     }
+    let mut remarks = Vec::new();
+    if !json && doc.upgrade.as_ref().is_none_or(|it| it.rests(roll.as_ref()) || it.soaks(roll.as_ref())) {
+        let online = online(store).await.unwrap_or_default();
+        let findings = diagnosis::upgrade::findings(config, &doc, roll.as_ref(), &online).await;
+        remarks.extend(findings.iter().map(|it| it.to_string().trim_end().to_owned()));
+    }
     let Some(upgrade) = &doc.upgrade else {
-        print(if json { "null" } else { "there was no upgrade yet; to start one: kafka-node upgrade --to VERSION" });
+        if remarks.is_empty() {
+            remarks.push("no upgrade is stored; to start one: kafka-node upgrade --to VERSION".to_owned());
+        }
+        print(&if json { "null".to_owned() } else { remarks.join("\n") });
         return Exit::Yes;
     };
     print(&if json {
         json_with(doc.render(), upgrade.awaited(roll.as_ref()))
     } else {
-        text(store, upgrade, caveat, roll.as_ref()).await.join("\n")
+        [text(store, upgrade, caveat, roll.as_ref()).await, remarks].concat().join("\n")
     });
     if matches!(upgrade.standing(roll.as_ref()), Standing::Stopped | Standing::Aborted) { Exit::No } else { Exit::Yes }
 }
@@ -409,7 +419,7 @@ fn follow(config: &Config, screen: &mut Screen, until_soak: bool) -> Option<Exit
                 }
             };
             let Some(upgrade) = doc.upgrade else {
-                return Some(Some((Exit::Yes, "there was no upgrade yet".to_owned())));
+                return Some(Some((Exit::Yes, "no upgrade is stored".to_owned())));
             };
             if *id.get_or_insert_with(|| upgrade.id.clone()) != upgrade.id {
                 let text = "another upgrade has replaced this one; to see it: kafka-node upgrade status";

@@ -8,16 +8,17 @@ use serde_json::{Value, json};
 
 use crate::assessment::shortages::{self, NodeShortage};
 use crate::assessment::{Assessment, Level, Observation, Warning, assess};
-use crate::checks::{Finding, Weight, stray_partitions};
+use crate::checks::{Finding, stray_partitions};
 use crate::cluster::documents::presence::{OnlineNode, differing_clocks};
 use crate::cluster::safety::plain::Supervision;
 use crate::cluster::store::Store;
 use crate::config::Config;
 use crate::diagnosis::node::{deleting_edit, others_unknown};
 use crate::diagnosis::stall::{self, Scope};
-use crate::diagnosis::{self, addresses, supervision};
+use crate::diagnosis::{self, addresses, supervision, warning_of};
 use crate::machine::background::{block_on, spawn};
 use crate::machine::deadline::Deadline;
+use crate::machine::node_release::chosen_release;
 use crate::model::{Code, Shortage};
 use crate::report::status::StatusReport;
 
@@ -70,7 +71,9 @@ impl<'a> Answer<'a> {
     fn collect(node: &NodePaths, report: &'a StatusReport) -> Answer<'a> {
         let config = node.config.as_ref();
         // Each of these may take seconds, so they run at the same time.
-        let asked = config.filter(|config| config.nodes.len() > 1).map(as_running).zip(read_limit(report));
+        // The read also finds an upgrade that is not finished.
+        let needs_read = |config: &&Config| config.nodes.len() > 1 || chosen_release(config).is_some();
+        let asked = config.filter(needs_read).map(as_running).zip(read_limit(report));
         let others = spawn(move || asked.map(|(config, limit)| read_others(config, limit)));
         let own = config.cloned();
         let strays = spawn(move || stray_partitions(&own?, Deadline::after(STRAYS_LIMIT)));
@@ -168,17 +171,6 @@ pub(super) fn rows(warnings: &[&Warning], own: &str, colours: Colours) -> Vec<Ro
         rows.extend(help.map(|help| vec![String::new(), format!("help: {help}")]));
     }
     rows
-}
-
-pub(super) fn warning_of(finding: &Finding) -> Warning {
-    let code = Code::from(finding.code);
-    let level = match finding.weight {
-        Weight::Note if code == Code::NotKnown => Level::Unknown,
-        Weight::Refuse | Weight::Wait => Level::Critical,
-        Weight::Warn => Level::Warning,
-        Weight::Advise | Weight::Note => Level::Note,
-    };
-    Warning::new(level, code, &finding.text, &finding.remedy)
 }
 
 /// Blocks for a little more than `limit`.

@@ -12,10 +12,14 @@ pub(crate) mod readers;
 mod secrets;
 pub(crate) mod stall;
 pub(crate) mod supervision;
+pub(crate) mod upgrade;
 pub(crate) mod usage;
 
+use crate::assessment::{Level, Warning};
+use crate::checks::{Finding, Weight};
 use crate::client::kafka::broker::BrokerClient;
 use crate::config::Config;
+use crate::model::Code;
 
 /// A reason why a node or the cluster is not healthy.
 pub(crate) struct Obstacle {
@@ -35,4 +39,15 @@ fn tool(config: &Config, client: &BrokerClient, script: &str) -> String {
     let is_open = config.this_node().client_listener().is_none_or(|it| it.protocol == "PLAINTEXT");
     let login = if config.security.enabled || !is_open { " --command-config admin.properties" } else { "" };
     format!("{script} --bootstrap-server {}{login}", client.address())
+}
+
+pub(crate) fn warning_of(finding: &Finding) -> Warning {
+    let code = Code::from(finding.code);
+    let level = match finding.weight {
+        Weight::Note if code == Code::NotKnown => Level::Unknown,
+        Weight::Refuse | Weight::Wait => Level::Critical,
+        Weight::Warn => Level::Warning,
+        Weight::Advise | Weight::Note => Level::Note,
+    };
+    Warning::new(level, code, &finding.text, &finding.remedy)
 }

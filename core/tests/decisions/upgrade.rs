@@ -2,6 +2,7 @@
 //! `tests/sim/upgrade.rs` runs them together.
 
 mod choices;
+mod outside;
 mod releases;
 mod rest;
 mod setup;

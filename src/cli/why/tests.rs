@@ -1,6 +1,7 @@
 //! What `why` prints for a report and a read of the cluster.
 
 use crate::assessment::{NodeObservation, PartitionCount, Statement, Supervisor};
+use crate::checks::Weight;
 use crate::model::Code;
 use crate::report::status::NodeReport;
 

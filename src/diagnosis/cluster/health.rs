@@ -8,7 +8,7 @@ use crate::assessment::{
 use crate::cluster::documents::keys::outsiders;
 use crate::cluster::safety::plain;
 use crate::cluster::safety::verdict::{MemberState, SafetyPolicy, Verdict, judge};
-use crate::diagnosis::Obstacle;
+use crate::diagnosis::{Obstacle, warning_of};
 use crate::logs::COORDINATOR_FAILED;
 use crate::model::{Code, Denial, NodeName, SafetyMessage, SafetyRemark};
 
@@ -36,6 +36,7 @@ impl ClusterStatus<'_> {
         let problems = self.problems();
         seen.warnings.extend(problems.iter().filter(|it| it.code != Code::Unread).filter_map(Warning::of_problem));
         seen.warnings.extend(self.stopped_work().as_ref().map(Warning::of_stopped));
+        seen.warnings.extend(self.upgrade_findings.iter().map(warning_of));
         seen.warnings.extend(self.clocks().iter().map(|text| Warning::of_clock(text)));
         seen.warnings.extend(outsiders(&self.last_known).into_iter().map(Warning::of_key));
         // A presence has no room for all reasons, and may be impossible to write. But a node counts as healthy only

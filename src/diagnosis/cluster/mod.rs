@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::apply::document::{ApplyDoc, Change};
 use crate::assessment::PartitionCount;
 use crate::assessment::shortages::{self, NodeShortage};
+use crate::checks::Finding;
 use crate::client::zookeeper::znode::{LOCK, ROLL};
 use crate::cluster::documents::identity::wall_clock;
 use crate::cluster::documents::lock::LockDoc;
@@ -44,6 +45,7 @@ pub(crate) struct ClusterStatus<'a> {
     pub lock: Result<LockDoc, StoreError>,
     pub roll: Result<Option<RollDoc>, StoreError>,
     pub upgrade: Result<UpgradeDoc, StoreError>,
+    upgrade_findings: Vec<Finding>,
     pub apply: Result<ApplyDoc, StoreError>,
     pub watchdog: Result<Option<WatchdogOff>, StoreError>,
     /// What `actions report --cluster` has switched.
@@ -88,6 +90,14 @@ pub(crate) async fn read_as<'a>(
     {
         *current = current.with_levels(&levels);
     }
+    let roll = shared.parsed(ROLL, RollDoc::parse_optional);
+    let last_known = shared.presences.as_ref().map(LastPresences::parsed).unwrap_or_default();
+    let upgrade_findings = match (&upgrade, &roll) {
+        (Ok(doc), Ok(roll)) if view.unread.is_empty() => {
+            super::upgrade::findings(config, doc, roll.as_ref(), &last_known).await
+        }
+        _ => Vec::new(),
+    };
     ClusterStatus {
         config,
         supervision,
@@ -95,10 +105,11 @@ pub(crate) async fn read_as<'a>(
         watchdog: shared.watchdog_off(),
         actions_off: shared.actions_off(),
         online_nodes: shared.current().map(|it| it.nodes.iter().map(|(_, online)| online.clone()).collect()),
-        last_known: shared.presences.as_ref().map(LastPresences::parsed).unwrap_or_default(),
+        last_known,
         lock: shared.parsed(LOCK, LockDoc::parse),
-        roll: shared.parsed(ROLL, RollDoc::parse_optional),
+        roll,
         upgrade,
+        upgrade_findings,
         apply: shared.parsed(ApplyDoc::PATH, ApplyDoc::parse),
         partitions,
         view,

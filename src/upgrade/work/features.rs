@@ -21,7 +21,7 @@ pub async fn of_cluster(config: &Config, limit: Duration) -> Result<BTreeMap<Str
 }
 
 /// How long a view waits for the feature levels.
-const VIEW_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const VIEW_LIMIT: Duration = Duration::from_secs(2);
 
 /// The levels on which the way back of `upgrade` depends; empty if it depends on none. An operator may have raised them
 /// with Kafka's own tool.

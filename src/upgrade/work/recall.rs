@@ -10,13 +10,14 @@ use std::io;
 use std::time::Duration;
 
 use crate::client::kafka::bootstrap::connect_to_any;
+use crate::cluster::documents::roll::RollDoc;
 use crate::cluster::store::{Store, StoreError, Trust};
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::{Deadline, poll};
 use crate::machine::host::{HostRoot, facts, has_release, releases};
 use crate::machine::node_release::{chosen_file, chosen_release, last_run};
 use crate::model::{MigrationPhase, Release, Role, Version};
-use crate::upgrade::stages::document::UpgradeDoc;
+use crate::upgrade::stages::document::{Upgrade, UpgradeDoc};
 
 use super::choose::{copy_to_data, own, read_from_data, save};
 
@@ -97,21 +98,48 @@ pub async fn from_cluster(config: &Config, limit: Duration) -> Option<Release> {
 async fn own_release(config: &Config, store: &Store, limit: Duration) -> Result<Option<Release>, StoreError> {
     let read = async |trust| {
         let (doc, roll) = store.trusting(trust).read_with_roll::<UpgradeDoc>(limit).await?;
-        Ok::<_, StoreError>(doc.upgrade.and_then(|it| it.release_of(&config.this_node().name, roll.as_ref())))
+        Ok::<_, StoreError>(doc.upgrade.and_then(|upgrade| release_in(config, &upgrade, roll.as_ref())))
     };
     match read(Trust::Signed).await {
         Ok(Some(release)) => return Ok(Some(release)),
         Err(error) if !error.is_unsigned() => return Err(error),
         Ok(None) | Err(_) => {}
     }
+    Ok(read(Trust::Any).await?.filter(|release| is_usable(config, release)))
+}
+
+/// Before the end of an upgrade the cluster still admits the former release, so a new node that lacks the one of the
+/// others starts all the same.
+fn release_in(config: &Config, upgrade: &Upgrade, roll: Option<&RollDoc>) -> Option<Release> {
+    let of_others = || upgrade.release_for_new_node().filter(|release| is_usable(config, release)).cloned();
+    upgrade.release_of(&config.this_node().name, roll).or_else(of_others)
+}
+
+fn is_usable(config: &Config, release: &Release) -> bool {
     // Without its phase, the node would start a ZooKeeper server that the cluster no longer has.
-    let needs_phase = |release: &Release| release.migration.is_some() && config.uses_zookeeper();
-    Ok(read(Trust::Any).await?.filter(|release| needs_phase(release) || has_release(config, &release.kafka)))
+    let needs_phase = release.migration.is_some() && config.uses_zookeeper();
+    needs_phase || has_release(config, &release.kafka)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_is_added_while_an_upgrade_waits_takes_the_release_of_the_others_if_it_has_that() {
+        let root = tempfile::tempdir().expect("a directory");
+        let text = format!("[[node]]\nname = 'new'\nid = 2\n[kafka]\nhome = '{}/kafka'\n", root.path().display());
+        let config = crate::config::read(&[("a.toml".to_owned(), text)], Some("new"), &[]).expect("valid");
+        let release = Release { kafka: "3.9.1".to_owned(), protocol: Some("2.6".to_owned()), migration: None };
+        let to = Release { protocol: Some("3.9".to_owned()), ..release.clone() };
+        let upgrade = Upgrade::plan(to, vec![("old".to_owned(), release.clone())], false, 3600);
+        assert_eq!(release_in(&config, &upgrade, None), None);
+        let libs = root.path().join("kafka-3.9.1/libs");
+        std::fs::create_dir_all(&libs)
+            .and_then(|()| std::fs::write(libs.join("kafka_2.13-3.9.1.jar"), ""))
+            .expect("made");
+        assert_eq!(release_in(&config, &upgrade, None), Some(release));
+    }
 
     #[test]
     fn a_later_release_in_home_stays_but_a_migration_is_always_taken_over() {

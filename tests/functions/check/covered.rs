@@ -21,6 +21,8 @@ const ELSEWHERE: &[&str] = &[
     "open-without-acl",
     "protection-unknown",
     "own-topic-read",
+    "release-differs",
+    "upgrade-unfinished",
     "replicas-one-rack",
     "znodes-open",
     "reassignment-blocked",

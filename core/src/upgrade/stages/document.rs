@@ -474,8 +474,8 @@ impl Upgrade {
         waits && self.state == RollState::Running
     }
 
-    /// What `node` runs at this point of the upgrade; `None` if that is not known. A node that was added since runs
-    /// what all others run.
+    /// What `node` runs at this point of the upgrade; `None` if that is not known. Before the end, a node that was added
+    /// has [`Upgrade::release_for_new_node`].
     pub fn release_of(&self, node: &NodeName, roll: Option<&RollDoc>) -> Option<Release> {
         if let Some(interrupted) = self.interrupted_nodes(roll).into_iter().find(|it| it.node == node.as_str()) {
             return Some(interrupted.runs.clone());

@@ -7,6 +7,7 @@ pub mod features;
 pub mod finish;
 pub mod link;
 pub mod order;
+pub mod outside;
 mod progress;
 pub mod refusal;
 pub mod release_check;

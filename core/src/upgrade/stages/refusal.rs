@@ -8,7 +8,7 @@ use crate::workflow::CommandError;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     #[error(
-        "there was no upgrade, so there is no earlier release to return to; to change the release: kafka-node upgrade --to VERSION"
+        "no upgrade is stored, so the earlier release is unknown; to change the release: kafka-node upgrade --to VERSION"
     )]
     NoEarlierRelease,
     /// The cluster as a whole cannot get to this version of Kafka.
