@@ -56,7 +56,7 @@ guards! {
         CannotStart("a property of the service has no value without its file"),
         By("remove the property or write its value into the configuration, and reload");
     ReferenceUnresolved: "reference-unresolved", Wait,
-        OpensAccess("a secret refers to a provider, variable, file or key that is not there, so Kafka would use that text, or exit"),
+        OpensAccess("a secret refers to a provider, variable, file or key that is not there, so Kafka would admit clients by that text, or exit"),
         Ignore;
     ProgramsGone: "programs-gone", Refuse,
         CannotStart("the JVM's Java or jars are gone, or other jars beside them or in their place would change its release"),

@@ -46,11 +46,12 @@ pub(super) fn secret_files(case: &Case<'_>) -> Vec<Finding> {
     Vec::from_iter(files.find_map(|file| Some(Finding::new(weight, UNREADABLE, file.problem.clone()?, ""))))
 }
 
-/// Kafka takes a reference that its provider cannot resolve as plain text, also as a password. A reload and an upgrade
-/// are refused only for what would hold back the next start.
+/// Kafka takes a reference that its provider cannot resolve as plain text, also as a password. `check`, a reload and
+/// an upgrade refuse only what would hold back the next start.
 pub(super) fn references(case: &Case<'_>) -> Vec<Finding> {
     let (reads_files, reads_credentials) = (case.reads_like_the_service(), case.examiner.is_in_service);
-    let needs_proof = matches!(case.occasion, Occasion::Reload | Occasion::RollReload | Occasion::Upgrade);
+    let needs_proof =
+        matches!(case.occasion, Occasion::Check | Occasion::Reload | Occasion::RollReload | Occasion::Upgrade);
     case.on_disks(move |plan| {
         let may_read = |file: &Path| reads_files && (reads_credentials || !file.starts_with("/run/credentials"));
         let broken = plan.services.iter().flat_map(|service| providers::broken(service, &may_read));

@@ -57,7 +57,7 @@ fn an_early_refusal_ends_the_examination_unless_an_operator_wants_all_findings()
 }
 
 #[test]
-fn a_reference_to_an_unset_variable_refuses_a_reload_only_in_a_secret() {
+fn a_reference_to_an_unset_variable_refuses_a_reload_only_if_it_would_hold_the_start() {
     let weights = |key: &str, occasion: Occasion| {
         let text = format!(
             "[[node]]\nname = 'a'\nid = 1\n[kafka.properties]\n'config.providers' = 'env'\n'{key}' = '${{env:UNSET}}'\n\
@@ -71,9 +71,10 @@ fn a_reference_to_an_unset_variable_refuses_a_reload_only_in_a_secret() {
         Vec::from_iter(found.iter().filter(|it| it.code == "reference-unresolved").map(|it| it.weight))
     };
     for occasion in [Reload, RollReload, Upgrade] {
-        assert_eq!(weights("my.password", occasion), [Weight::Refuse]);
-        assert_eq!(weights("my.name", occasion), [Weight::Warn]);
+        assert_eq!(weights("delegation.token.secret.key", occasion), [Weight::Refuse]);
+        assert_eq!(weights("my.password", occasion), [Weight::Warn]);
     }
+    assert_eq!(weights("my.password", Check), [Weight::Warn]);
     assert_eq!(weights("my.name", Apply), [Weight::Refuse]);
 }
 

@@ -23,6 +23,9 @@ const ENVIRONMENT: &str = "org.apache.kafka.common.config.provider.EnvVarConfigP
 /// Secrets for which Kafka accepts any text.
 const SIGNING_KEYS: [&str; 3] =
     ["delegation.token.secret.key", "delegation.token.master.key", "password.encoder.secret"];
+/// Kafka exits if one of these is wrong for a listener with TLS.
+const OF_STORES: [&str; 4] =
+    ["ssl.keystore.password", "ssl.key.password", "ssl.keystore.key", "ssl.truststore.password"];
 
 type Pairs = [(String, String)];
 
@@ -77,7 +80,7 @@ pub(crate) enum Lack {
 /// A reference that Kafka's own providers would leave as it is.
 pub(crate) struct Broken {
     pub lack: Lack,
-    /// It holds back the service if its property is a secret, and there is proof. Otherwise it is a warning.
+    /// It holds back the service if its text would admit a stranger, or if Kafka would exit. Otherwise it is a warning.
     pub finding: Finding,
 }
 
@@ -100,6 +103,7 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
         for reference in value.split("${").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0)) {
             let Some((name, place)) = reference.split_once(':') else { continue };
             let variable = place.trim_start_matches(':');
+            let mut is_fatal = opens_store(key, &properties);
             let (lack, why, remedy) = match class_of(name, &properties) {
                 Some(ENVIRONMENT) if service.environment.iter().all(|(name, _)| name != variable) => {
                     let remedy = format!("set it in [{role}.environment], and reload");
@@ -115,6 +119,8 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
                         let content = read_file(file);
                         if content.as_ref().map_or_else(|_| is_missing(file), |it| str::from_utf8(it).is_ok()) {
                             lack = Lack::File;
+                            // Only this provider fails for a missing file, whether or not the property is used.
+                            is_fatal |= content.is_err() && class_of(name, &properties) == Some(FILE);
                         }
                         content
                     });
@@ -129,7 +135,7 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
                 _ => continue,
             };
             let text = format!("{role} cannot resolve a reference in {key}: {why}");
-            let finding = match lack != Lack::Unproven && is_secret(key) {
+            let finding = match lack != Lack::Unproven && (admits_clients(key) || (is_fatal && is_secret(key))) {
                 true => Guard::ReferenceUnresolved.holds(role, text, remedy),
                 false => Finding::new(Weight::Warn, Guard::ReferenceUnresolved.code(), text, remedy),
             };
@@ -137,6 +143,30 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
         }
     }
     found
+}
+
+/// Whether the property has secrets by which the JVM admits others. That holds also for a listener that the file lacks,
+/// because the cluster may store further ones.
+fn admits_clients(key: &str) -> bool {
+    SIGNING_KEYS.contains(&key) || (key.starts_with("listener.name.") && key.ends_with("sasl.jaas.config"))
+}
+
+/// Whether a listener with TLS opens one of its stores with the property `key`.
+fn opens_store(key: &str, properties: &Pairs) -> bool {
+    let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.as_str());
+    let entries = |key: &str| get(key).unwrap_or_default().split(',').filter_map(|entry| entry.trim().split_once(':'));
+    let uses_key = |(listener, _): (&str, &str)| {
+        let mapped = entries("listener.security.protocol.map").find(|(name, _)| name.eq_ignore_ascii_case(listener));
+        let protocol = mapped.map_or(listener, |(_, protocol)| protocol.trim());
+        let in_effect = |name: &str| {
+            let own = format!("listener.name.{}.{name}", listener.to_ascii_lowercase());
+            if get(&own).is_some() { own } else { name.to_owned() }
+        };
+        let has_plugin = get(&in_effect("ssl.engine.factory.class")).is_some();
+        let has_tls = ["SSL", "SASL_SSL"].iter().any(|it| it.eq_ignore_ascii_case(protocol));
+        has_tls && !has_plugin && OF_STORES.iter().any(|name| in_effect(name) == key)
+    };
+    entries("listeners").any(uses_key)
 }
 
 /// The secrets in a property that Kafka's own code uses as they are. A plug-in may resolve references itself, and the
@@ -324,17 +354,18 @@ mod tests {
         let findings = |value: &str, may_read: bool| {
             let text = format!(
                 "config.providers=e,f,vault\nconfig.providers.e.class={ENVIRONMENT}\nconfig.providers.f.class={FILE}\n\
-                 config.providers.vault.class=a.Vault\nx={0}\nx.password={0}",
+                 config.providers.vault.class=a.Vault\nx={0}\nx.password={0}\npassword.encoder.secret={0}",
                 value.replace("PATH", &file)
             );
             Vec::from_iter(broken(&service(text), &|_| may_read).into_iter().map(|it| it.finding))
         };
         let holds = |value: &str| Vec::from_iter(findings(value, true).iter().map(|it| it.guard().is_some()));
-        for proven in ["${e:UNSET}", "${f:PATH:other}", "${f:PATH.gone:k}", "${f:k}"] {
-            assert_eq!(holds(proven), [false, true], "{proven}");
+        assert_eq!(holds("${f:PATH.gone:k}"), [false, true, true]);
+        for left_as_text in ["${e:UNSET}", "${f:PATH:other}", "${f:k}"] {
+            assert_eq!(holds(left_as_text), [false, false, true], "{left_as_text}");
         }
         for unproven in ["${env:SET}", "${f:relative:k}", "${f:/:k}"] {
-            assert_eq!(holds(unproven), [false, false], "{unproven}");
+            assert_eq!(holds(unproven)[..2], [false, false], "{unproven}");
         }
         let problems = |value, may_read| String::from_iter(findings(value, may_read).into_iter().map(|it| it.text));
         assert_eq!(problems("${e:SET} ${e::SET} ${f:PATH:k} ${vault:k} pa${ss:word}", true), "");
@@ -346,6 +377,30 @@ mod tests {
             ("${env:SET}", "there is no config provider env"),
         ] {
             assert!(problems(value, true).contains(reason), "{value}: {}", problems(value, true));
+        }
+    }
+
+    #[test]
+    fn an_unset_variable_holds_a_start_only_if_kafka_would_admit_strangers_or_exit() {
+        let tls = "listeners=A://:1, B://:2\nlistener.security.protocol.map=A:PLAINTEXT, B:SASL_SSL\n";
+        let with = |line: &str| format!("{tls}{line}");
+        for (key, more, is_held) in [
+            ("ssl.truststore.password", "listeners=PLAINTEXT://:1".to_owned(), false),
+            ("ssl.truststore.password", "listeners=SSL://:1".to_owned(), true),
+            ("ssl.keystore.password", with(""), true),
+            ("ssl.keystore.password", with("listener.name.b.ssl.keystore.password=own"), false),
+            ("ssl.keystore.password", with("ssl.engine.factory.class=a.Factory"), false),
+            ("listener.name.a.ssl.key.password", with(""), false),
+            ("listener.name.b.ssl.key.password", with(""), true),
+            ("reporter.token", with(""), false),
+            ("sasl.jaas.config", with(""), false),
+            ("listener.name.c.plain.sasl.jaas.config", with(""), true),
+            ("delegation.token.secret.key", with(""), true),
+        ] {
+            let text =
+                format!("config.providers=e\nconfig.providers.e.class={ENVIRONMENT}\n{key}=${{e:UNSET}}\n{more}");
+            let found = Vec::from_iter(broken(&service(text), &|_| true).iter().map(|it| it.finding.guard().is_some()));
+            assert_eq!(found, [is_held], "{key}: {more}");
         }
     }
 
