@@ -5,6 +5,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+use std::collections::BTreeSet;
 use std::ffi::CString;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -284,9 +285,14 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let home = home.as_path();
     let refuse = |reason: String| HostError::Home("[kafka] home", format!("{} {reason}", home.display()));
     let (jars, names) = jars_of(home).map_err(refuse)?;
-    let kafka = one_version(&names, kafka_jar).map_err(refuse)?;
-    let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     let kraft = config.uses_controllers();
+    let versions = Vec::from_iter(names.iter().filter_map(|name| kafka_jar(name)));
+    if roles.kafka || kraft {
+        require_one_line(&versions).map_err(refuse)?;
+    }
+    let wanted = chosen.as_ref().map(|release| release.kafka.as_str()).filter(|it| versions.contains(it));
+    let kafka = wanted.or_else(|| version_to_plan(&versions)).map(str::to_owned);
+    let has_no = |jar| format!("has no {jar} in libs, lib, share/java/kafka or the directory itself");
     if (roles.kafka || kraft) && kafka.is_none() && chosen.is_none() {
         let release = if kraft { KRAFT_RELEASE } else { ZOOKEEPER_RELEASE };
         let unpack = format!(
@@ -309,8 +315,15 @@ fn installed(config: &Config, chosen: Option<Release>) -> Result<KafkaInstall, H
     let key = if zookeeper_home.is_some() { "[zookeeper] home" } else { "[kafka] home" };
     let refuse =
         |reason: String| HostError::Home(key, format!("{} {reason}", zookeeper_home.unwrap_or(home).display()));
-    let (zookeeper_jars, names) = zookeeper_home.map_or(Ok((Vec::new(), names)), jars_of).map_err(refuse)?;
-    let zookeeper = one_version(&names, zookeeper_jar).map_err(refuse)?;
+    let (zookeeper_jars, names) = match zookeeper_home.map(jars_of) {
+        None => (Vec::new(), names),
+        Some(Ok(found)) => found,
+        Some(Err(reason)) if roles.zookeeper => return Err(refuse(reason)),
+        Some(Err(_)) => Default::default(),
+    };
+    // Jars of two lines hold back only the server (`plan::renewal`).
+    let versions = Vec::from_iter(names.iter().filter_map(|name| zookeeper_jar(name)));
+    let zookeeper = version_to_plan(&versions).map(str::to_owned);
     if roles.zookeeper && zookeeper.is_none() {
         return Err(refuse(format!(
             "{}: unpack ZooKeeper into this directory, or set {key} to the directory where ZooKeeper is installed",
@@ -351,18 +364,19 @@ fn jars_of(home: &Path) -> Result<(Vec<PathBuf>, Vec<String>), String> {
     Ok((directories, names))
 }
 
-/// The only version among `names`. With two versions, the order in which the JVM finds classes would be undefined.
-fn one_version(names: &[String], version: fn(&str) -> Option<&str>) -> Result<Option<String>, String> {
-    let mut found: Vec<&str> = names.iter().filter_map(|name| version(name)).collect();
-    found.sort_unstable();
-    found.dedup();
-    match found.as_slice() {
-        [] => Ok(None),
-        [one] => Ok(Some((*one).to_string())),
-        several => {
-            Err(format!("contains jars of several versions ({}): remove all but one version", several.join(", ")))
-        }
+/// Of the `versions` in a directory, in the order in which it lists them. Java takes each class from the first jar that
+/// has it. Of two lines, the older one has more likely written the data.
+fn version_to_plan<'a>(versions: &[&'a str]) -> Option<&'a str> {
+    versions.iter().copied().min_by_key(|version| Version::of(version).line())
+}
+
+/// The patches of a line read the same data. With two lines it is unknown for which release the plan should be made.
+fn require_one_line(versions: &[&str]) -> Result<(), String> {
+    if versions.windows(2).all(|pair| Version::of(pair[0]).line() == Version::of(pair[1]).line()) {
+        return Ok(());
     }
+    let listed = Vec::from_iter(BTreeSet::from_iter(versions.iter().copied())).join(", ");
+    Err(format!("contains jars of several versions ({listed}): remove all but one version"))
 }
 
 /// The Kafka version in the name of its core jar: `kafka_2.13-2.6.0.jar`.
@@ -443,13 +457,27 @@ mod tests {
     }
 
     #[test]
-    fn two_versions_are_refused_by_name() {
-        let names = |names: &[&str]| names.iter().map(|name| (*name).to_string()).collect::<Vec<_>>();
-        let jars = names(&["kafka_2.13-2.6.0.jar", "kafka-clients-2.6.0.jar", "kafka_2.13-2.6.0-sources.jar"]);
-        assert_eq!(one_version(&jars, kafka_jar), Ok(Some("2.6.0".into())));
-        let jars = names(&["kafka_2.13-2.6.0.jar", "kafka_2.12-2.8.1.jar"]);
-        let expected = Err("contains jars of several versions (2.6.0, 2.8.1): remove all but one version".to_string());
-        assert_eq!(one_version(&jars, kafka_jar), expected);
+    fn only_two_lines_of_a_kafka_that_the_node_runs_refuse_a_plan() {
+        let with = |role: &str, more: &str| {
+            let home = tempfile::tempdir().expect("a directory");
+            for name in ["kafka_2.13-3.9.1.jar", "kafka_2.13-4.4.0-sources.jar", "zookeeper-3.8.4.jar", more] {
+                fs::write(home.path().join(name), "").expect("written");
+            }
+            let text = format!(
+                "[[node]]\nname = 'zookeeper'\nid = 1\nroles = ['zookeeper']\n\
+                 [[node]]\nname = 'kafka'\nid = 2\nroles = ['kafka']\n[kafka]\nhome = {:?}\n",
+                home.path()
+            );
+            let config = crate::config::read(&[("a.toml".to_owned(), text)], Some(role), &[]).expect("valid");
+            installed(&config, None).map(|install| install.zookeeper).map_err(|error| error.to_string())
+        };
+        let planned = Ok(Some("3.8.4".to_owned()));
+        for more in ["zookeeper-3.9.3.jar", "kafka_2.13-3.9.2.jar"] {
+            assert_eq!([with("kafka", more), with("zookeeper", more)], [planned.clone(), planned.clone()], "{more}");
+        }
+        assert_eq!(with("zookeeper", "kafka_2.12-2.8.1.jar"), planned);
+        let refusal = with("kafka", "kafka_2.12-2.8.1.jar").expect_err("two lines");
+        assert!(refusal.ends_with("several versions (2.8.1, 3.9.1): remove all but one version"), "{refusal}");
     }
 
     #[test]

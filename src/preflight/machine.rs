@@ -2,12 +2,14 @@
 //!
 //! Effects: through `checks::start_facts`, `space` and `cluster::preconditions`, which read the machine and ask the cluster.
 
-use crate::checks::{Finding, Weight, judge, settings, start_facts};
+use crate::checks::{Finding, Weight, judge, programs_gone, settings, start_facts};
 use crate::cluster::preconditions::key_stores::check_key_stores;
 use crate::cluster::preconditions::logins::check_logins;
 use crate::cluster::preconditions::removed_directories;
 use crate::jvm::started;
+use crate::machine::host;
 use crate::model::Role;
+use crate::plan::renewal::choose_jars;
 use crate::plan::{self, Plan};
 use crate::space::recovery;
 
@@ -43,6 +45,19 @@ pub(super) fn room_for_recovery(case: &Case<'_>) -> Vec<Finding> {
         "free some space before this restart, or run kafka-node disks rescue".clone_into(&mut finding.remedy);
     }
     found
+}
+
+/// The jars of two lines of ZooKeeper would hold back its server. With those of Kafka there is no plan.
+pub(super) fn mixed_jars(case: &Case<'_>) -> Vec<Finding> {
+    case.on_disks(|plan| {
+        if plan.service(Role::ZooKeeper).is_none() {
+            return Vec::new();
+        }
+        match choose_jars(&plan.facts.kafka, Role::ZooKeeper, host::versions_in, || Ok(plan.facts.kafka.clone())) {
+            Ok(_) => Vec::new(),
+            Err(gone) => vec![Finding { weight: Weight::Refuse, ..programs_gone(Role::ZooKeeper, &gone) }],
+        }
+    })
 }
 
 /// A running JVM keeps what it has loaded, so a broken store or login shows only at its next start.

@@ -50,6 +50,7 @@ pub(super) const TABLE: &[Row] = &[
     then(paths::log_files,         &[       Check,                                                  Apply]),
     // For a start this is a guard (`runtime::before_start`), because a file may still arrive.
     then(node::references,         &[       Check, Takeover,           Reload, RollReload, Restart, Apply,                    Upgrade]),
+    then(machine::mixed_jars,      &[       Check, Takeover,           Reload, RollReload, Restart, Apply,                    Upgrade]),
     then(machine::only_copy,       &[       Check,                                         Restart]),
     then(machine::room_for_recovery, &[     Check,                                         Restart, Apply,                    Upgrade]),
     // `check` and a takeover show all findings of a start (`diagnosis`), and not only those that a change adds.

@@ -10,9 +10,7 @@ use crate::checks::Weight;
 use crate::jvm::inputs::Inputs;
 use crate::jvm::installation::missing_file;
 use crate::jvm::renewal::renewed;
-use crate::machine::host;
 use crate::model::Role;
-use crate::plan::renewal::Jars;
 use crate::plan::{Plan, ServiceSpec};
 use crate::preflight::{Examiner, Occasion, examine};
 
@@ -25,16 +23,6 @@ pub(super) fn read(jvm: WatchedJvm, plan: &Arc<Plan>) -> Option<StartFiles> {
         Ok(plan) => plan,
         Err(gone) => return Some(StartFiles::Gone(Obstacle { cause: gone.to_string(), remedy: gone.remedy() })),
     };
-    // Two patches of one release hold back no restart, but the next supervisor refuses them.
-    let jars = Jars::of(&plan.facts.kafka, jvm.role);
-    if let versions @ [_, _, ..] = host::versions_in(&jars).as_slice() {
-        let cause = format!(
-            "not after a reload or a reboot, which refuse the jars of several releases: {}",
-            versions.join(", ")
-        );
-        let remedy = format!("leave only the jars of {jars}, and your plugins");
-        return Some(StartFiles::Gone(Obstacle { cause, remedy }));
-    }
     let service = plan.service(jvm.role)?;
     let identity = identity(&plan, service);
     // A combined JVM that runs only its controller has the record of the broker.

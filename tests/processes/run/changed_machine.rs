@@ -144,14 +144,14 @@ fn a_crash_is_no_upgrade_and_the_reload_is_named() {
 
 #[test]
 fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it_is_removed() {
-    let (node, jvm) = linked(128);
-    let jar = |name: &str| node.path("first/libs").join(name);
+    let (mut node, jvm) = linked(128);
+    let libs = node.path("first/libs");
+    let jar = |name: &str| libs.join(name);
     for name in ["zookeeper-3.8.4-tests.jar", "zookeeper-3.8.4-sources.jar", "zookeeper-jute-3.8.4.jar"] {
         fs::write(jar(name), EMPTY_JAR).expect("made");
     }
-    // Another patch holds back no restart, but a reboot would meet it.
+    // Another patch holds back no start.
     fs::write(jar("zookeeper-3.5.9.jar"), EMPTY_JAR).expect("made");
-    warning(&node, "not after a reload or a reboot, which refuse the jars of several releases: 3.5.8, 3.5.9");
     kill(jvm, "KILL");
     next_jvm(&node, jvm);
     let jvm = node.jvm(&node.status());
@@ -159,9 +159,15 @@ fn a_release_that_is_unpacked_over_the_running_one_holds_the_next_start_until_it
 
     fs::write(jar("zookeeper-3.8.4.jar"), EMPTY_JAR).expect("made");
     warning(&node, "first/libs are mixed with those of 3.8.4");
+    let (_, said, exit) = node.cli(&["check", "--reload"]);
+    assert!(exit == 78 && said.contains("programs-gone"), "{exit}: {said}");
     kill(jvm, "KILL");
     let held = node.status_with("held", |status| status["waiting_for"][0]["code"] == "programs-gone");
     assert!(held["waiting_for"].to_string().contains("help: leave only the jars that came with 3.5.8"), "{held}");
+    // The next supervisor starts, and holds back only that JVM.
+    node.crash();
+    node.run();
+    node.status_with("held again", |status| status["waiting_for"][0]["code"] == "programs-gone");
     fs::remove_file(jar("zookeeper-3.8.4.jar")).expect("removed");
     next_jvm(&node, jvm);
     no_warning(&node);
