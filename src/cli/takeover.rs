@@ -21,6 +21,7 @@ use crate::setup::{report_only_drop_in, write_report_only};
 use crate::supervisor::SAFETY_LIMIT;
 use crate::takeover::procedure::{Problem, Takeover};
 use crate::takeover::reporting::Reporting;
+use crate::takeover::switch::journal::JournalSteps;
 use crate::takeover::switch::preview::{Preview, facts, irreversible, late_warnings, preview, readers};
 use crate::takeover::switch::site::{Node, Operator, denials};
 use crate::workflow::consent::{self, Consent, Step, Verdict};
@@ -122,8 +123,12 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
     if !args.back && KeyFiles::of(config).read().is_empty() {
         print(&format!("note: roll, apply, upgrade and stop --cluster need a key: {}", keys::CREATE));
     }
+    let journal = if args.back { JournalSteps::default() } else { JournalSteps::find() };
+    if let Some(note) = &journal.note {
+        print(&format!("note: {note}"));
+    }
     let writing = drop_in.iter().map(|path| format!("write {}, so that the actions only report", path.display()));
-    let steps = writing.chain(takeover.steps().map(ToString::to_string));
+    let steps = writing.chain(journal.lines()).chain(takeover.steps().map(ToString::to_string));
     print(&format!("steps:\n{}", steps.map(|step| format!("  {step}\n")).collect::<String>()));
     if args.dry_run {
         return dry_run(config, &takeover);
@@ -136,6 +141,9 @@ pub(super) fn takeover(config: &Config, file: &Path, args: TakeoverArgs) -> Exit
             return fail(Exit::No, &format!("nothing was changed: {error}"));
         }
         print(&format!("wrote {}; give --report-only on the other nodes too", path.display()));
+    }
+    for error in journal.perform() {
+        print(&format!("warning: the journal may lose Kafka's logs at a reboot: {error}"));
     }
     match Node::new(config, Terminal { begun: None }).map(|mut node| takeover.carry_out(&mut node)) {
         Ok(Ok(())) => Exit::Yes,

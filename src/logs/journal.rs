@@ -190,7 +190,7 @@ pub(super) fn limit(root: &Path, since: impl FnOnce() -> Option<SystemTime>) -> 
 }
 
 /// The main file and its drop-ins, in the order in which journald applies them.
-fn files(root: &Path) -> Vec<PathBuf> {
+pub(super) fn files(root: &Path) -> Vec<PathBuf> {
     let mut by_name = BTreeMap::new();
     for place in PLACES {
         let Ok(entries) = fs::read_dir(root.join(place).join("systemd/journald.conf.d")) else { continue };

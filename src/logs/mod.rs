@@ -24,6 +24,7 @@ pub mod log;
 mod losses;
 pub(crate) mod oneshot;
 mod partial_record;
+pub(crate) mod persistence;
 mod record;
 mod repeats;
 mod startup;

@@ -19,6 +19,7 @@ mod firewall;
 mod home_link;
 mod hosts;
 mod init;
+mod journal;
 mod known_sums;
 mod mount_order;
 mod package;
@@ -117,6 +118,7 @@ impl<'a> Machine<'a> {
         steps.extend(self.request.id_offer.as_ref().map(IdOffer::step));
         steps.extend(self.own_name());
         steps.push(self.firewall());
+        steps.extend(self.journal());
         steps
     }
 

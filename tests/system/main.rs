@@ -15,6 +15,7 @@ mod firewall;
 mod init;
 mod installation;
 mod java;
+mod journal;
 mod journald;
 mod monitoring;
 mod package;

@@ -5,6 +5,7 @@
 //! change and the `obstacles`; `site` carries it out, with `act` for the old services and their record.
 
 mod act;
+pub(crate) mod journal;
 mod obstacles;
 mod old;
 pub(crate) mod preview;
