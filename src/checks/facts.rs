@@ -170,8 +170,6 @@ pub struct Survey {
     pub own_limits: (Option<u64>, Option<u64>),
     /// Whether a time service synchronizes the clock.
     pub clock_synchronized: Fact<bool>,
-    /// Bytes that the current user can still write to the file system of `state_dir`.
-    pub state_space: Option<u64>,
     /// Services whose log4j file cannot be read, or whose log directory cannot be written; with the system's error
     /// message.
     pub logging: Vec<(Role, String)>,

@@ -1,8 +1,8 @@
-//! Findings about what the JVMs are given: their heaps, options and paths, and the places of their logs and heap dumps.
+//! Findings about what the JVMs are given: their heaps, options and paths, and the places of their logs.
 //! `checks::judge` and `judge_survey` call it.
 
 use crate::machine::jvm_options::JvmOptionsError;
-use crate::model::{MIB, Role, size};
+use crate::model::{Role, size};
 use crate::plan::Plan;
 
 use super::Weight::{Refuse, Warn};
@@ -10,8 +10,6 @@ use super::{Finding, Findings, Guard, Survey};
 
 /// With a higher vm.swappiness, the kernel swaps out heap pages, and a JVM stalls in each garbage collection.
 const SWAPPINESS: u64 = 10;
-/// Free space that `state_dir` should have in addition to the space for a heap dump.
-const STATE_SPARE: u64 = 512 * MIB;
 
 /// Settings that do not suit this machine, whatever its current state.
 pub(super) fn heaps_and_paths(plan: &Plan, role: Role, found: &mut Findings) {
@@ -70,17 +68,6 @@ pub(super) fn service_warnings(plan: &Plan, survey: &Survey, found: &mut Finding
         warn(role, "swappiness", text, "set vm.swappiness = 1 in /etc/sysctl.d".into());
     }
     for role in plan.services.iter().map(|service| service.role()) {
-        let heap = plan.memory.heap(role).bytes;
-        if let Some(free) = survey.state_space.filter(|free| *free < heap.saturating_add(STATE_SPARE)) {
-            let (place, free, heap) = (paths.state_dir.display(), size(free), size(heap));
-            let text = format!(
-                "[paths] state_dir {place} has {free} of free space, but a heap dump of {role} needs up to {heap}"
-            );
-            let remedy = format!(
-                "free up space in that directory, or add -XX:-HeapDumpOnOutOfMemoryError to [{role}] jvm_options"
-            );
-            warn(role, "heap-dump-space", text, remedy);
-        }
         let Some((_, reason)) = survey.logging.iter().find(|(of, _)| *of == role) else { continue };
         if let Some(path) = plan.config.log4j(role) {
             let text = format!(

@@ -36,7 +36,7 @@ use crate::model::{NodeName, Role};
 use crate::plan::Plan;
 
 use super::data_files::{entries, is_partition, name, opened_files};
-use super::start_facts::{self, first, resolve, space};
+use super::start_facts::{self, first, resolve};
 use super::{
     ClosedPath, DiskFacts, Finding, PeerPort, PortState, Survey, UnitFacts, Weight, data_directories, data_log_dir,
     firewall, forbidden_paths, service_user, to_resolve,
@@ -67,9 +67,8 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
     let roles = node.jvms();
     let services: Vec<_> = roles.map(|role| (role, start_facts::begin(root, config, role))).collect();
     let disks = query(access, config, |access, config| {
-        let state_dir = config.paths.state_dir.ancestors().find(|ancestor| ancestor.exists());
         let logging = Role::ALL.into_iter().filter_map(|role| Some((role, logging(config, role)?)));
-        (disks(&access.root, config), logging.collect(), state_dir.and_then(space).map(|space| space.free))
+        (disks(&access.root, config), logging.collect())
     });
     let segments = query(access, config, |_, config| segments(config));
     let clock =
@@ -115,7 +114,7 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
     let swap = memory("SwapTotal");
     let huge_pages = "/sys/kernel/mm/transparent_hugepage/enabled";
     let services = services.into_iter().map(|(role, wait_for_facts)| (role, wait_for_facts(deadline))).collect();
-    let (disks, logging, state_space) = disks.wait(deadline).unwrap_or_default();
+    let (disks, logging) = disks.wait(deadline).unwrap_or_default();
     Survey {
         services,
         available_memory: memory("MemAvailable"),
@@ -137,7 +136,6 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
         disks,
         closed: closed.wait(deadline).flatten().unwrap_or_default(),
         logging,
-        state_space,
         segments: segments
             .wait(deadline)
             .unwrap_or_else(|| Err("the log directories did not respond in time".to_owned())),

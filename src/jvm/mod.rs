@@ -12,6 +12,7 @@ pub(crate) mod deleting_edit;
 mod exit_evidence;
 pub(crate) mod files;
 pub(crate) mod former;
+mod heap_dump;
 pub(crate) mod home_paths;
 pub mod hsperf;
 pub(crate) mod inputs;

@@ -35,7 +35,8 @@ use super::inputs::Inputs;
 use super::reader::{Reader, Stage, Watches};
 use super::run_file::{RunWriter, unwritten};
 use super::{
-    RunProcess, RunRecord, Stream, adopt, former, inter_broker, renewal, shutdown, shutdown_hook, started, stop_markers,
+    RunProcess, RunRecord, Stream, adopt, former, heap_dump, inter_broker, renewal, shutdown, shutdown_hook, started,
+    stop_markers,
 };
 
 /// Maximum delay of the report of an exit, so that the last log lines come first. A pipe stays open longer only if
@@ -224,6 +225,9 @@ impl RunTask {
             }
             if survives_full_heap {
                 spec.survive_full_heap();
+            }
+            if let Some(remark) = heap_dump::fit(&mut spec, &plan.memory) {
+                journal.say(Priority::Info, remark);
             }
             let process = super::spawn(&spec, tag)?;
             log_failed_write(runs.started(role, run, process.id));

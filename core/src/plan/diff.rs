@@ -10,6 +10,7 @@ use crate::model::Role;
 use crate::model::settings::Settings;
 
 use super::dynamic::{UpdateMode, update_mode};
+use super::heap_dump::{DUMPS_HEAP, DUMPS_NO_HEAP};
 use super::java_flags::{EXITS_ON_FULL_HEAP, SURVIVES_FULL_HEAP};
 use super::make::{OWN_TMPDIR, TMPDIR_OPTION};
 use super::properties::parse;
@@ -142,6 +143,7 @@ fn arguments(spec: &ServiceSpec, started: &Started) -> Vec<Difference> {
     };
     let mut present: Vec<&str> = started.argv.iter().map(String::as_str).filter(|arg| !is_class_sharing(arg)).collect();
     present.iter_mut().filter(|arg| **arg == SURVIVES_FULL_HEAP).for_each(|arg| *arg = EXITS_ON_FULL_HEAP);
+    present.iter_mut().filter(|arg| **arg == DUMPS_NO_HEAP).for_each(|arg| *arg = DUMPS_HEAP);
     // It may also add a temporary directory, which comes before all options of the plan.
     let is_own_tmpdir =
         |arg: &str| arg.strip_prefix(TMPDIR_OPTION).is_some_and(|it| Path::new(it).ends_with(OWN_TMPDIR));

@@ -14,6 +14,7 @@ use std::path::Path;
 use crate::config::{Config, JvmOption, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
 use crate::model::{Role, Version, jvm_size};
 
+use super::heap_dump::{DUMPS_HEAP, PATH_OPTION};
 use super::memory::OperatorHeap;
 use super::{Java, MemoryShare, Reasoned, tuning};
 
@@ -145,9 +146,12 @@ fn crash_options(inputs: &JvmInputs) -> Vec<Reasoned> {
     let dump = inputs.directory.join("heap.hprof");
     let errors = inputs.directory.join("hs_err_pid%p.log");
     options.extend([
-        reasoned("-XX:+HeapDumpOnOutOfMemoryError", "the first OutOfMemoryError writes a heap dump, which shows its cause"),
         reasoned(
-            &format!("-XX:HeapDumpPath={}", dump.display()),
+            DUMPS_HEAP,
+            "the first OutOfMemoryError writes a heap dump, which shows its cause; left out if the disk has no room for it when the JVM starts",
+        ),
+        reasoned(
+            &format!("{PATH_OPTION}{}", dump.display()),
             "a fixed name: a JVM never overwrites a heap dump, so repeated crashes cannot fill the disk; move the file away to get a new one",
         ),
         reasoned(&format!("-XX:ErrorFile={}", errors.display()), "report of a crash of the JVM itself"),

@@ -14,6 +14,7 @@ pub mod environment_file;
 mod failover;
 pub mod features;
 pub mod firewall;
+pub mod heap_dump;
 pub mod inter_broker;
 pub mod java_flags;
 mod kafka;

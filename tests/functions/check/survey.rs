@@ -93,7 +93,6 @@ pub fn good() -> Survey {
         closed: vec![],
         segments: Ok(1000),
         clock_synchronized: Ok(true),
-        state_space: Some(20 * GIB),
         logging: vec![],
         names: vec![name("address", "kafkanode1", "10.0.2.4")],
         peers: [2181, 2888, 3888, 9092].map(peer).to_vec(),
@@ -116,7 +115,6 @@ type Change = fn(&mut Config, &mut Survey);
 /// A change, and the expected finding. Its message is in the snapshot.
 pub const CASES: &[(&str, Change)] = &[
     ("swappiness", |_, s| s.swappiness = Some(60)),
-    ("heap-dump-space", |_, s| s.state_space = Some(2 * GIB)),
     ("log4j-unreadable", |c, s| {
         c.kafka.log4j = Some("/etc/k.properties".into());
         s.logging = vec![(Role::Kafka, "No such file or directory (os error 2)".into())];
@@ -322,7 +320,7 @@ fn what_could_not_be_read_is_said_and_never_refused() {
             *fact = Err(no());
         }
         s.huge_pages = Err(no());
-        (s.swappiness, s.state_space) = (None, None);
+        s.swappiness = None;
         s.own_limits = (None, None);
         for disk in &mut s.disks {
             disk.mount = Err(no());

@@ -111,7 +111,7 @@ impl Machine {
         words += &summary("kafkanode1", &found);
         findings.retain(|finding| {
             let word = |key: &str| finding[key].as_str().unwrap_or_default().to_owned();
-            let kept = !["disk-low", "disk-inodes", "disk-full", "heap-dump-space"].contains(&word("code").as_str());
+            let kept = !["disk-low", "disk-inodes", "disk-full"].contains(&word("code").as_str());
             if !kept {
                 let at = words.find(&word("text")).expect("both say the same");
                 let start = words[..at].rfind('\n').map_or(0, |newline| newline + 1);

@@ -138,3 +138,23 @@ fn a_node_reports_what_its_files_change_and_what_prevents_that() {
     assert!(found.problems.is_empty() && found.blocked_by.is_empty() && found.restarts.len() == 1, "{found:?}");
     assert_eq!((found.new_nodes, found.servers), (vec!["n143".into(), "n144".into()], unchanged.servers));
 }
+
+/// `/proc` has no free space.
+#[test]
+fn a_heap_dump_without_room_is_left_out_and_that_needs_no_restart() {
+    const DUMPS: &str = "-XX:+HeapDumpOnOutOfMemoryError";
+    const FULL: &str = "'-XX:HeapDumpPath=/proc/heap.hprof'";
+    let mut node = Node::new(206, "");
+    for (options, dumps) in [(String::new(), true), (FULL.to_owned(), false), (format!("{FULL}, '{DUMPS}'"), true)] {
+        put(&node, "conf.d/dump.toml", &format!("zookeeper.jvm_options = [{options}]"));
+        node.run();
+        let jvm = node.jvm(&node.status_with("ready", |status| status["node"]["ready"] == true));
+        let arguments = fs::read_to_string(format!("/proc/{jvm}/cmdline")).expect("its arguments");
+        assert_eq!(arguments.contains(DUMPS), dumps, "{options}: {}", node.log());
+        let (differences, _, code) = node.cli(&["plan", "--diff"]);
+        assert!(code == 0 && !differences.contains("command line"), "{options}: {differences}");
+        node.terminate();
+        assert_eq!(node.end(), 0);
+    }
+    assert_eq!(node.log().matches("writes no heap dump in this run").count(), 1, "{}", node.log());
+}
