@@ -1,25 +1,34 @@
 //! The user and the groups that systemd gives to the service, and a test of their rights. A login of the same user has
 //! other groups: `Group=` replaces its primary one.
 //!
-//! Effects: reads the users and groups; runs `runuser`, which needs root.
+//! Effects: reads the users and groups; runs `runuser`, which needs root; can change the user of this process.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::ffi::CString;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use nix::unistd::{Gid, Group, User, getgrouplist};
+use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 
 use crate::machine::Fact;
+use crate::machine::host::HostRoot;
+use crate::machine::owner::{become_user, gid_of};
 use crate::machine::programs::{Programs, SystemPrograms};
 
-use super::{service_group, service_groups};
+use super::{service_group, service_groups, service_user, surroundings};
 
 const LIMIT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Account {
     pub user: String,
+    /// `None` if the user is unknown.
+    uid: Option<Uid>,
+    /// The ids of `groups`.
+    gids: Vec<Gid>,
     /// The primary group first; empty if that is unknown.
     pub groups: Vec<String>,
 }
@@ -27,15 +36,50 @@ pub(crate) struct Account {
 impl Account {
     /// `user` with the groups that it gets in `unit`.
     pub fn of(user: &str, unit: &[(String, Fact<String>)]) -> Account {
-        let id = |name: &str| name.parse().ok().map(Gid::from_raw).or_else(|| Some(Group::from_name(name).ok()??.gid));
-        let primary = service_group(unit).map_or_else(|| Some(User::from_name(user).ok()??.gid), |name| id(&name));
+        let entry = User::from_name(user).ok().flatten();
+        let primary = service_group(unit).map_or_else(|| Some(entry.as_ref()?.gid), |name| gid_of(&name));
         let mut ids = Vec::from_iter(primary);
         if let Some(primary) = primary {
             let of_user = CString::new(user).ok().and_then(|name| getgrouplist(&name, primary).ok());
-            let of_unit = service_groups(unit).into_iter().filter_map(|name| id(&name));
+            let of_unit = service_groups(unit).into_iter().filter_map(|name| gid_of(&name));
             ids.extend(of_user.into_iter().flatten().chain(of_unit).filter(|other| *other != primary));
         }
-        Account { user: user.to_owned(), groups: ids.into_iter().map(|id| group_name(id.as_raw())).collect() }
+        let groups = ids.iter().map(|id| group_name(id.as_raw())).collect();
+        Account { user: user.to_owned(), uid: entry.map(|it| it.uid), gids: ids, groups }
+    }
+
+    /// The account of the installed unit; `None` if there is no unit, or if its user is root or unknown.
+    pub fn of_service() -> Option<Account> {
+        let unit = surroundings::unit(&HostRoot::machine());
+        let account = Account::of(&service_user(&unit)?, &unit);
+        account.uid.is_some_and(|uid| !uid.is_root()).then_some(account)
+    }
+
+    pub fn owns(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|meta| Some(Uid::from_raw(meta.uid())) == self.uid)
+    }
+
+    /// Lets this process of root continue with this account.
+    pub fn assume(&self) -> io::Result<()> {
+        let (Some(uid), Some(primary)) = (self.uid, self.gids.first()) else {
+            return Err(io::Error::other("the user or its group is unknown"));
+        };
+        become_user(uid, *primary, &self.gids)
+    }
+
+    /// Whether the mode of `path` certainly denies one of the `needed` permissions, in the bits of access(2).
+    pub fn is_denied(&self, path: &Path, needed: u32) -> bool {
+        let (Some(uid), Ok(meta)) = (self.uid, fs::metadata(path)) else { return false };
+        let has_acl = || xattr::list_deref(path).into_iter().flatten().any(|name| is_acl(&name.to_string_lossy()));
+        let allowed = if meta.uid() == uid.as_raw() {
+            meta.mode() >> 6
+        } else if self.gids.is_empty() || self.gids.contains(&Gid::from_raw(meta.gid())) || has_acl() {
+            // With an ACL, the bits of the group are the most that any named user or group may do.
+            meta.mode() >> 3 | meta.mode()
+        } else {
+            meta.mode()
+        };
+        !uid.is_root() && allowed & needed != needed
     }
 
     pub fn cannot_read(&self, path: &Path) -> bool {
@@ -58,6 +102,11 @@ impl Account {
         let groups = self.groups.iter().enumerate().flat_map(|(at, group)| [if at == 0 { "-g" } else { "-G" }, group]);
         ["runuser", "-u", &self.user].into_iter().chain(groups).collect()
     }
+}
+
+/// Whether an extended attribute with this name is an ACL, of POSIX or of a network file system.
+fn is_acl(name: &str) -> bool {
+    name.starts_with("system.") && name.contains("acl") && name != "system.posix_acl_default"
 }
 
 /// The name of a group, or its number if it has none.

@@ -35,6 +35,7 @@ use crate::machine::unit_environment::{DROP_INS, UNITS};
 use crate::model::{NodeName, Role};
 use crate::plan::Plan;
 
+use super::account::Account;
 use super::data_files::{entries, is_partition, name, opened_files};
 use super::start_facts::{self, first, resolve};
 use super::{
@@ -75,7 +76,8 @@ pub fn examine(access: &HostAccess, config: &Config, deadline: Deadline) -> Surv
         query(access, config, |access, _| programs::clock_synchronized(&access.root, (access.programs)().as_mut()));
     let unit = unit_of(root, config);
     let user = service_user(&unit).filter(|_| access.as_root);
-    let closed = query(access, config, move |_, config| user.map(|user| closed_paths(config, &user)));
+    let files = unit.clone();
+    let closed = query(access, config, move |_, config| user.map(|user| closed_paths(config, &user, &files)));
     let files = unit.clone();
     let unit_facts = query(access, config, move |access, config| {
         unit_facts(&access.root, config, &files, (access.programs)().as_mut())
@@ -283,11 +285,6 @@ fn denied(uid: u32, path: &Path, needed: u32) -> Option<(PathBuf, String)> {
     (allowed & needed != needed).then(|| (path.to_owned(), user_name(meta.uid())))
 }
 
-/// Whether the mode of `path` certainly denies `user` one of the `needed` permissions, in the bits of access(2).
-pub(crate) fn is_denied(user: &str, path: &Path, needed: u32) -> bool {
-    uid_of(user).is_some_and(|uid| denied(uid, path, needed).is_some())
-}
-
 /// `file` or a directory above it, if its mode certainly keeps `user` from reading `file`.
 pub(crate) fn closed_to(user: &str, file: &Path) -> Option<PathBuf> {
     let uid = uid_of(user)?;
@@ -327,10 +324,13 @@ pub fn closed_programs(plan: &Plan) -> Option<Finding> {
 }
 
 /// The directories of a start that `user` certainly cannot use, judged by owners and modes because root can use all of
-/// them. Whatever a group may do counts as allowed: those bits also stand for the entries of an ACL.
-pub fn closed_paths(config: &Config, user: &str) -> Vec<ClosedPath> {
-    let Some(uid) = uid_of(user) else { return Vec::new() };
-    let denied = |path: &Path, needed: u32| denied(uid, path, needed);
+/// them.
+pub fn closed_paths(config: &Config, user: &str, unit: &[(String, Fact<String>)]) -> Vec<ClosedPath> {
+    let account = Account::of(user, unit);
+    let denied = |path: &Path, needed: u32| {
+        let meta = if account.is_denied(path, needed) { fs::metadata(path).ok()? } else { return None };
+        Some((path.to_owned(), user_name(meta.uid())))
+    };
     let roles = config.this_node().roles.iter();
     let data = roles.flat_map(|role| data_directories(config, role).into_iter().map(move |it| (Some(role), it)));
     let log = data_log_dir(config).filter(|_| config.this_node().roles.zookeeper).map(|it| (Some(Role::ZooKeeper), it));

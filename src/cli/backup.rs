@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::config::Config;
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_as_caller};
 use crate::model::Priority;
 use crate::recover::backup::{self, Backup, Manifest};
 use crate::recover::quorum::extent;
@@ -92,7 +92,8 @@ fn replace(path: &Path, made: &Backup) -> Result<(), String> {
         }
         Ok(_) | Err(_) => {}
     }
-    write_whole(path, &made.bytes, MODE, Durability::PowerCut).map_err(|error| format!("{}: {error}", path.display()))
+    write_as_caller(path, &made.bytes, MODE, Durability::PowerCut)
+        .map_err(|error| format!("{}: {error}", path.display()))
 }
 
 fn summary(made: &Backup) -> String {

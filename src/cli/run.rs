@@ -5,6 +5,7 @@
 //! Effects: through `runtime`, all those of a supervisor.
 
 mod security;
+mod user;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -55,6 +56,9 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
             return keep_jvms(source, Refusal::new(Obstacle::Configuration, exit, &error.to_string()));
         }
     };
+    if let Err(error) = user::leave_root(&config) {
+        return fail(Exit::No, &error);
+    }
     let until_repair = exit_until_repair(Some(&config));
     let (plan, lock) = match prepare(source, config, until_repair) {
         Ok(prepared) => prepared,

@@ -7,8 +7,9 @@ use nix::unistd::{Uid, User};
 
 use crate::checks::{service_group, service_user, surroundings};
 use crate::config::Source;
-use crate::machine::host::{HostRoot, as_root, gid_of};
+use crate::machine::host::{HostRoot, as_root};
 use crate::machine::own_directories;
+use crate::machine::owner::gid_of;
 use crate::model::Priority;
 
 use super::Exit;

@@ -25,7 +25,7 @@ const SAFETY_PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) fn sweep(config: &Config, at_once: bool) -> Exit {
     let state_dir = &config.paths.state_dir;
-    // As root this command would create the file of the lock, which the service could then not open.
+    // A lock file would make the node look as if a supervisor had run it.
     if !was_locked(state_dir) && RunFile::read(state_dir).is_ok_and(|file| file.runs.is_empty()) {
         print_or_log(Priority::Info, "nothing to stop: kafka-node never ran here");
         return Exit::Yes;

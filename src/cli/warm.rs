@@ -4,7 +4,7 @@
 
 use crate::config::Config;
 use crate::jvm::archive::{Archive, OLDEST_JAVA};
-use crate::machine::host::become_owner_of;
+use crate::machine::owner::become_owner_of;
 
 use super::Exit;
 use super::common::{fail, print, print_error};
@@ -15,11 +15,13 @@ pub(super) fn warm(config: Config) -> Exit {
         Ok(plan) => plan,
         Err(error) => return fail(Exit::No, &error),
     };
-    let cache = &plan.config.paths.cache_dir;
-    if let Err(error) = become_owner_of(cache) {
+    let paths = &plan.config.paths;
+    // The service could not use a cache that root has created.
+    let owned = if paths.cache_dir.exists() { &paths.cache_dir } else { &paths.state_dir };
+    if let Err(error) = become_owner_of(owned) {
         return fail(
             Exit::No,
-            &format!("cannot run as the owner of {}: {error}; run this command as that user", cache.display()),
+            &format!("cannot run as the owner of {}: {error}; run this command as that user", owned.display()),
         );
     }
     let is_cancelled = || false;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::config;
 use crate::machine::background;
 use crate::machine::deadline::Deadline;
+use crate::machine::owner::as_owner_of;
 use crate::machine::proc::tagged_state_dirs;
 use crate::model::{ActionOff, Priority, SwitchChange, Switches};
 use crate::report::ask::{self, ControlError, RefusalKind};
@@ -127,17 +128,21 @@ impl LocalNode {
         let (state_dir, enabled, change) = (self.state_dir.clone(), self.enabled, change.cloned());
         let work = background::spawn(move || -> io::Result<Switches> {
             files::check_access(&state_dir, change.is_some())?;
-            if change.is_some() {
-                files::enter_as_owner(&state_dir)?;
-            }
-            let mut switches = files::read_switches(&state_dir, &now());
-            switches.expire(&now());
-            enabled.into_iter().for_each(|enabled| switches.configure(enabled, &now()));
-            if let Some(change) = change {
+            let read = || {
+                let mut switches = files::read_switches(&state_dir, &now());
+                switches.expire(&now());
+                enabled.into_iter().for_each(|enabled| switches.configure(enabled, &now()));
+                switches
+            };
+            let Some(change) = change else { return Ok(read()) };
+            files::create_directory(&state_dir)?;
+            // What root reads here ends up in a file of the service.
+            as_owner_of(&state_dir, || {
+                let mut switches = read();
                 switches.apply(change);
                 files::write_switches(&state_dir, &switches).map_err(io::Error::other)?;
-            }
-            Ok(switches)
+                Ok(switches)
+            })
         });
         let at = format!("kafka-node does not respond, and [paths] state_dir {}", self.state_dir.display());
         match work.wait(Deadline::after(DISK_LIMIT)) {

@@ -1,5 +1,8 @@
 //! Writes files so that a reader sees the old text or the new one, and never a part.
 //!
+//! Any command may come upon a file of the service. So root writes with the rights of the directory's `owner`, except
+//! in the functions that say otherwise.
+//!
 //! Effects: writes, renames and removes files.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
@@ -13,6 +16,7 @@ use std::path::{Path, PathBuf};
 use xattr::FileExt;
 
 use super::capped;
+use super::owner::{as_owner_of, directory_of};
 
 /// The events that a finished write survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +33,12 @@ pub enum Durability {
 /// # Errors
 /// The reason why the old text is still there.
 pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
+    as_owner_of(directory_of(path), || write_as_caller(path, text, mode, durability))
+}
+
+/// As [`write_whole`], for a file that is not the service's, and must belong to the user of this process in any
+/// directory.
+pub fn write_as_caller(path: &Path, text: &[u8], mode: u32, durability: Durability) -> io::Result<()> {
     if durability == Durability::Process && capped::read(path, text.len() as u64).is_ok_and(|present| present == text) {
         // Restore the mode if an operator changed it. If that is impossible (a link, a file of another user), replace
         // the file.
@@ -41,14 +51,15 @@ pub fn write_whole(path: &Path, text: &[u8], mode: u32, durability: Durability) 
 
 /// As [`write_whole`], with the content of the file `from`, which may be larger than the memory.
 pub fn copy_whole(from: &Path, to: &Path, mode: u32) -> io::Result<()> {
-    replace(to, Durability::PowerCut, |temporary| {
+    let copy = |temporary: &Path| {
         let mut file = write_new(temporary, b"", mode, Durability::Process)?;
         io::copy(&mut File::open(from)?, &mut file)?;
         file.sync_all()
-    })
+    };
+    as_owner_of(directory_of(to), || replace(to, Durability::PowerCut, copy))
 }
 
-/// As [`write_whole`], for a file that belongs to an operator. It keeps its owner, group, mode, ACL and SELinux
+/// As [`write_as_caller`], for a file that belongs to an operator. It keeps its owner, group, mode, ACL and SELinux
 /// label, and a link to it stays a link.
 pub fn edit_whole(path: &Path, text: &[u8]) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
@@ -75,7 +86,8 @@ fn copy_attributes(from: &Path, to: &File) {
 }
 
 /// Writes a file if it does not exist, by a hard link to a finished temporary file. link(2) fails if the name exists,
-/// like O_EXCL, and a power cut leaves either the complete file or none, never an empty one.
+/// like O_EXCL, and a power cut leaves either the complete file or none, never an empty one. The file belongs to the
+/// user of this process.
 pub fn create_whole(path: &Path, text: &[u8], mode: u32) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok() {
         return Ok(());
@@ -90,7 +102,7 @@ pub fn create_whole(path: &Path, text: &[u8], mode: u32) -> io::Result<()> {
 
 /// Removes a file if it exists, so that it does not return after a power cut.
 pub fn remove_whole(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match as_owner_of(directory_of(path), || fs::remove_file(path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| sync_directory(path)),
     }

@@ -1,20 +1,18 @@
 //! Facts about this machine: memory, cores, Java, installed releases, the current user. Commands call [`facts`] before
 //! they make a plan.
 //!
-//! Effects: reads `/proc`, `/sys` and the environment; [`become_owner_of`] changes the user of this process.
+//! Effects: reads `/proc`, `/sys` and the environment.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::collections::BTreeSet;
-use std::ffi::CString;
 use std::fs;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use nix::unistd::{Gid, Group, Uid, User, geteuid, getgrouplist, setgid, setgroups, setuid};
+use nix::unistd::{User, geteuid};
 use thiserror::Error;
 
 use crate::config::{Config, KRAFT_RELEASE, ZOOKEEPER_RELEASE};
@@ -399,47 +397,6 @@ fn starts_with_digit(text: &str) -> bool {
 fn is_release(version: &str) -> bool {
     let classifiers = ["-sources", "-javadoc", "-scaladoc", "-test", "-tests", "-test-sources", "-test-fixtures"];
     starts_with_digit(version) && !classifiers.iter().any(|classifier| version.ends_with(classifier))
-}
-
-/// If this process runs as root, continues as the owner of `directory`, so that the owner can change what this process
-/// creates there.
-pub fn become_owner_of(directory: &Path) -> io::Result<()> {
-    become_owner_with(directory, &[])
-}
-
-/// As [`become_owner_of`], with the `more_groups` that a unit gives to its service, by name or number.
-pub(crate) fn become_owner_with(directory: &Path, more_groups: &[String]) -> io::Result<()> {
-    let (true, Ok(meta)) = (geteuid().is_root(), fs::metadata(directory)) else { return Ok(()) };
-    let (owner, group) = (Uid::from_raw(meta.uid()), Gid::from_raw(meta.gid()));
-    if owner.is_root() {
-        return Ok(());
-    }
-    let name = User::from_uid(owner)?.map(|user| user.name).unwrap_or_default();
-    let mut groups = getgrouplist(&CString::new(name)?, group)?;
-    groups.extend(more_groups.iter().filter_map(|name| gid_of(name)));
-    setgroups(&groups)?;
-    setgid(group)?;
-    Ok(setuid(owner)?)
-}
-
-/// The group with this name or number.
-pub(crate) fn gid_of(name: &str) -> Option<Gid> {
-    name.parse().ok().map(Gid::from_raw).or_else(|| Some(Group::from_name(name).ok()??.gid))
-}
-
-/// Runs `work` with the rights that the owner of `directory` has on files, if this process runs as root. Those of the
-/// other threads do not change.
-pub fn as_owner_of<T: Send>(directory: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-    let meta = fs::metadata(directory)?;
-    let switched = || {
-        if geteuid().is_root() {
-            nix::unistd::setfsgid(Gid::from_raw(meta.gid()));
-            nix::unistd::setfsuid(Uid::from_raw(meta.uid()));
-        }
-        work()
-    };
-    let joined = std::thread::scope(|scope| scope.spawn(switched).join());
-    joined.unwrap_or_else(|_| Err(io::Error::other("a thread has failed")))
 }
 
 #[cfg(test)]

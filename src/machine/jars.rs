@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::ServiceSpec;
 
-use super::host::{as_root, become_owner_with};
+use super::host::as_root;
+use super::owner::become_owner_with;
 use super::programs::run;
 
 /// The hidden command that runs [`serve`].

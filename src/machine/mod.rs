@@ -32,6 +32,7 @@ pub mod node_config;
 pub(crate) mod node_lock;
 pub(crate) mod node_release;
 pub(crate) mod own_directories;
+pub mod owner;
 pub mod proc;
 pub(crate) mod process_counters;
 pub(crate) mod processes;

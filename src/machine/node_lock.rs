@@ -25,11 +25,16 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::config::Config;
 
+use super::owner;
+
 /// The name of the flag's file in `state_dir`.
 const STOP_FLAG: &str = "stop-intended";
 
 pub(crate) const READ_ONLY_HELP: &str = "if journalctl -k shows that the kernel has made the file system read-only, repair it \
                                          and mount it read-write; systemd then starts the service";
+
+const DENIED_HELP: &str = "if the file belongs to another user, give it to the service (as root: chown -h kafka: FILE); \
+                           sudo kafka-node check lists such files";
 
 /// Why this process cannot run the node.
 #[derive(Debug)]
@@ -64,7 +69,8 @@ impl StartError {
 
 /// Records that the node is stopping on request.
 pub(crate) fn mark_stop(state_dir: &Path) -> io::Result<()> {
-    fs::write(state_dir.join(STOP_FLAG), "")
+    // The truncation sets the time of a flag that exists.
+    owner::open(&state_dir.join(STOP_FLAG), OpenOptions::new().write(true).create(true).truncate(false))?.set_len(0)
 }
 
 /// Removes the flag of an earlier supervisor's stop, because this supervisor is starting.
@@ -107,6 +113,9 @@ impl fmt::Display for StartError {
             StartError::System { what, error } if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
                 write!(f, "cannot {what}: {error}\n  help: {READ_ONLY_HELP}")
             }
+            StartError::System { what, error } if error.kind() == io::ErrorKind::PermissionDenied => {
+                write!(f, "cannot {what}: {error}\n  help: {DENIED_HELP}")
+            }
             StartError::System { what, error } => write!(f, "cannot {what}: {error}"),
         }
     }
@@ -143,22 +152,22 @@ impl NodeLock {
         for (key, path) in [("runtime_dir", &paths.runtime_dir), ("state_dir", &paths.state_dir)] {
             fs::create_dir_all(path).map_err(|error| StartError::Directory { key, path: path.clone(), error })?;
         }
-        NodeLock::acquire(&paths.state_dir)
+        // The owner of the lock file shows which user runs the node.
+        NodeLock::lock(&paths.state_dir, |path, options| options.open(path))
     }
 
-    /// Locks the node that uses this `state_dir`, and writes the pid of this process to the file, so that a second
-    /// supervisor can report it.
+    /// Locks the node that uses this `state_dir`, in a command that any user may run.
     pub fn acquire(state_dir: &Path) -> Result<NodeLock, StartError> {
+        NodeLock::lock(state_dir, owner::open)
+    }
+
+    /// Also writes the pid of this process to the file, so that a second supervisor can report it.
+    fn lock(state_dir: &Path, open: fn(&Path, &OpenOptions) -> io::Result<File>) -> Result<NodeLock, StartError> {
         let path = lock_file(state_dir);
         let failed = |error| StartError::System { what: format!("lock {}", path.display()), error };
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o640)
-            .open(&path)
-            .map_err(failed)?;
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false).mode(0o640);
+        let file = open(&path, &options).map_err(failed)?;
         match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
             Ok(mut file) => {
                 let _ = write_pid(&mut file); // only a message needs it, and the disk may be full

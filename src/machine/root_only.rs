@@ -14,7 +14,7 @@ use nix::unistd::geteuid;
 use super::host::HostRoot;
 
 /// As many as the kernel follows.
-const MOST_LINKS: usize = 40;
+pub(super) const MOST_LINKS: usize = 40;
 /// With an ACL, the bits of the group are the most that any named user or group may do.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 /// Others can add entries to such a directory, but not replace those of root.

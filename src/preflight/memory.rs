@@ -13,7 +13,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Mutex;
 
-use nix::unistd::{Gid, Uid, geteuid, setfsgid, setfsuid};
+use nix::unistd::geteuid;
 use serde::{Deserialize, Serialize};
 
 use crate::jvm::inputs::Inputs;
@@ -65,8 +65,9 @@ pub(super) fn recall_or<E>(
     }
     let lines = ask()?;
     // Java may have read a file that was replaced meanwhile.
-    if question.digest(plan, service).as_ref() == Some(&digest) {
-        keep(&file, &owner, Answer { question: digest, uid, lines: lines.clone() });
+    let is_current = question.digest(plan, service).as_ref() == Some(&digest);
+    if is_current && [0, owner.uid()].contains(&uid) {
+        keep(&file, Answer { question: digest, uid, lines: lines.clone() });
     }
     Ok(lines)
 }
@@ -101,25 +102,9 @@ fn read(file: &Path) -> Vec<Answer> {
     read_file(file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
-/// Root writes with the rights of the directory's `owner`, who could otherwise lead it to any file through a link.
-fn keep(file: &Path, owner: &fs::Metadata, answer: Answer) {
+fn keep(file: &Path, answer: Answer) {
     static WRITER: Mutex<()> = Mutex::new(());
     let _alone = lock(&WRITER);
-    let write = || {
-        let answers = Vec::from_iter([answer].into_iter().chain(read(file)).take(MOST_ANSWERS));
-        let _ = write_whole(file, &serde_json::to_vec(&answers).unwrap_or_default(), 0o600, Durability::Process);
-    };
-    let service = Uid::from_raw(owner.uid());
-    if geteuid() == service {
-        write();
-    } else if geteuid().is_root() {
-        // These calls change only this thread. Each returns the former id, and reports no error.
-        let own_group = setfsgid(Gid::from_raw(owner.gid()));
-        let own_user = setfsuid(service);
-        if setfsuid(service) == service {
-            write();
-        }
-        setfsuid(own_user);
-        setfsgid(own_group);
-    }
+    let answers = Vec::from_iter([answer].into_iter().chain(read(file)).take(MOST_ANSWERS));
+    let _ = write_whole(file, &serde_json::to_vec(&answers).unwrap_or_default(), 0o600, Durability::Process);
 }

@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 mod case;
+mod foreign_files;
 mod java;
 mod machine;
 mod memory;

@@ -11,8 +11,9 @@ use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, access, geteuid};
+use nix::unistd::{AccessFlags, User, access, geteuid};
 
+use crate::checks::account::Account;
 use crate::checks::{Finding, Weight, log_files, service_user, surroundings};
 use crate::config::Paths;
 use crate::jvm::RunFile;
@@ -22,17 +23,38 @@ use crate::machine::own_directories::is_created_by_unit;
 use crate::plan::Plan;
 use crate::report::ask::SOCKET_NAME;
 
-use super::Occasion;
 use super::case::{Case, QUERY_LIMIT};
+use super::{Occasion, foreign_files};
 
 /// How this process learns what the service may do.
-enum Rights {
+pub(super) enum Rights {
     /// It has the same user, so the kernel says it.
     Own,
     /// It is root, so only the owners and modes say it.
-    OfUser(String),
+    OfUser(Account),
     /// It is a third user, and learns only what holds for all users.
     Unknown,
+}
+
+impl Rights {
+    /// Whether the service certainly lacks one of the `needed` permissions.
+    pub(super) fn lack(&self, path: &Path, needed: AccessFlags) -> bool {
+        match (access(path, needed), self) {
+            // Also for root: the file is immutable.
+            (Err(Errno::EPERM), _) | (Err(Errno::EACCES), Rights::Own) => true,
+            (_, Rights::OfUser(account)) => account.is_denied(path, needed.bits().unsigned_abs()),
+            (_, Rights::Own | Rights::Unknown) => false,
+        }
+    }
+
+    /// The service's user, for a remedy.
+    pub(super) fn user(&self) -> String {
+        match self {
+            Rights::Own => User::from_uid(geteuid()).ok().flatten().map_or_else(|| geteuid().to_string(), |it| it.name),
+            Rights::OfUser(account) => account.user.clone(),
+            Rights::Unknown => "kafka".to_owned(),
+        }
+    }
 }
 
 /// A hand-over waits for this, so it has a time limit on every occasion.
@@ -46,12 +68,18 @@ pub(super) fn own_directories(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
+/// These do not make a supervisor exit, so they do not refuse a reload.
+pub(super) fn other_files(case: &Case<'_>) -> Vec<Finding> {
+    let occasion = case.occasion;
+    case.on_disks(move |plan| foreign_files::findings(plan, &rights_outside(plan, occasion)))
+}
+
 /// A takeover tests this itself, since it changes some owners.
 pub(super) fn log_files(case: &Case<'_>) -> Vec<Finding> {
     let (is_in_service, occasion) = (case.examiner.is_in_service, case.occasion);
     case.on_disks(move |plan| match if is_in_service { Rights::Own } else { rights_outside(plan, occasion) } {
         Rights::Own => log_files::findings(plan, None, &[], Weight::Warn),
-        Rights::OfUser(user) => log_files::findings(plan, Some(&user), &[], Weight::Warn),
+        Rights::OfUser(account) => log_files::findings(plan, Some(&account.user), &[], Weight::Warn),
         Rights::Unknown => Vec::new(),
     })
 }
@@ -59,10 +87,11 @@ pub(super) fn log_files(case: &Case<'_>) -> Vec<Finding> {
 fn rights_outside(plan: &Plan, occasion: Occasion) -> Rights {
     let is_foreign = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| it.uid() != geteuid().as_raw());
     let paths = &plan.config.paths;
-    match service_user(&surroundings::unit_of(&HostRoot::machine(), &plan.config)) {
+    let unit = surroundings::unit_of(&HostRoot::machine(), &plan.config);
+    match service_user(&unit) {
         // A takeover gives the directories to the service.
         _ if occasion == Occasion::Takeover => Rights::Unknown,
-        Some(user) if as_root() && user != "root" => Rights::OfUser(user),
+        Some(user) if as_root() && user != "root" => Rights::OfUser(Account::of(&user, &unit)),
         Some(user) if user != plan.facts.user => Rights::Unknown,
         // Without a unit, only the owner of its directories shows which user runs the node.
         None if [&paths.runtime_dir, &paths.state_dir].into_iter().any(is_foreign) => Rights::Unknown,
@@ -80,11 +109,7 @@ fn findings(paths: &Paths, rights: &Rights, is_created: impl Fn(&Path) -> bool) 
             runtime_dir,
             can_write_in(runtime_dir, for_directories).and_then(|()| can_have_socket(runtime_dir)),
         ),
-        (
-            "state_dir",
-            state_dir,
-            can_write_in(state_dir, for_directories).and_then(|()| can_open_files(state_dir, rights)),
-        ),
+        ("state_dir", state_dir, can_write_in(state_dir, for_directories)),
         // Without the cache a start is only slower, so it is enough that the directory exists.
         ("cache_dir", cache_dir, if cache_dir.is_dir() { Ok(()) } else { can_write_in(cache_dir, rights) }),
     ];
@@ -100,7 +125,16 @@ fn findings(paths: &Paths, rights: &Rights, is_created: impl Fn(&Path) -> bool) 
         };
         Some(Finding::new(Weight::Refuse, "path-unusable", text, remedy))
     };
-    checked.into_iter().filter(|(_, path, checked)| checked.is_err() && !is_created(path)).filter_map(finding).collect()
+    let is_state_usable = checked.iter().all(|(key, _, checked)| *key != "state_dir" || checked.is_ok());
+    let unusable = checked.into_iter().filter(|(_, path, checked)| checked.is_err() && !is_created(path));
+    let mut found = Vec::from_iter(unusable.filter_map(finding));
+    for (file, needed) in needed_files(state_dir) {
+        if is_state_usable && let Err(cause) = allows(&file, needed, rights) {
+            let text = format!("the supervisor cannot use [paths] state_dir {}: {cause}", state_dir.display());
+            found.push(Finding::new(Weight::Refuse, "path-unusable", text, foreign_files::remedy(&file, rights)));
+        }
+    }
+    found
 }
 
 /// A missing directory is created, with those above it.
@@ -114,9 +148,9 @@ fn can_write_in(directory: &Path, rights: &Rights) -> Result<(), String> {
     }
 }
 
-fn can_open_files(state_dir: &Path, rights: &Rights) -> Result<(), String> {
-    allows(&lock_file(state_dir), AccessFlags::R_OK | AccessFlags::W_OK, rights)?;
-    allows(&RunFile::path(state_dir), AccessFlags::R_OK, rights)
+/// The files without which a supervisor exits, and what it does with them.
+pub(super) fn needed_files(state_dir: &Path) -> [(PathBuf, AccessFlags); 2] {
+    [(lock_file(state_dir), AccessFlags::R_OK | AccessFlags::W_OK), (RunFile::path(state_dir), AccessFlags::R_OK)]
 }
 
 fn can_have_socket(runtime_dir: &Path) -> Result<(), String> {
@@ -126,12 +160,11 @@ fn can_have_socket(runtime_dir: &Path) -> Result<(), String> {
 
 /// Fails only with proof. A missing file is created.
 fn allows(path: &Path, needed: AccessFlags, rights: &Rights) -> Result<(), String> {
-    let is_denied = match (access(path, needed), rights) {
-        (Err(Errno::EROFS), _) => return Err(format!("{} is on a file system that is read-only", path.display())),
-        // Also for root: the file is immutable.
-        (Err(Errno::EPERM), _) | (Err(Errno::EACCES), Rights::Own) => true,
-        (_, Rights::OfUser(user)) => surroundings::is_denied(user, path, needed.bits().unsigned_abs()),
-        (_, Rights::Own | Rights::Unknown) => false,
-    };
-    if is_denied { Err(format!("the service's user lacks a permission for {}", path.display())) } else { Ok(()) }
+    if access(path, needed) == Err(Errno::EROFS) {
+        return Err(format!("{} is on a file system that is read-only", path.display()));
+    }
+    if rights.lack(path, needed) {
+        return Err(format!("the service's user lacks a permission for {}", path.display()));
+    }
+    Ok(())
 }

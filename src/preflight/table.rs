@@ -47,6 +47,7 @@ pub(super) const TABLE: &[Row] = &[
     // up, and drains a removed directory.
     then(node::installed_program,  &[                        HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
     then(paths::own_directories,   &[       Check, Takeover, HandOver, Reload, RollReload, Restart, Apply, Leave,             Upgrade]),
+    then(paths::other_files,       &[       Check]),
     then(paths::log_files,         &[       Check,                                                  Apply]),
     // For a start this is a guard (`runtime::before_start`), because a file may still arrive.
     then(node::references,         &[       Check, Takeover,           Reload, RollReload, Restart, Apply,                    Upgrade]),

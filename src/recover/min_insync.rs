@@ -25,7 +25,7 @@ use crate::config::Config;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::machine::capped;
 use crate::machine::deadline::{Deadline, poll};
-use crate::machine::host::as_owner_of;
+use crate::machine::owner::as_owner_of;
 use crate::model::{ActionMode, PartitionSeen};
 use crate::start_guard::metadata;
 use crate::upgrade::settings::carry::ELIGIBLE_LEADERS;

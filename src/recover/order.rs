@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::machine::capped;
 use crate::machine::clock::unix_seconds;
-use crate::machine::host::as_owner_of;
+use crate::machine::owner::as_owner_of;
 
 use super::backup::Manifest;
 use super::copy::Files;

@@ -17,7 +17,7 @@ use crate::client::kafka::bootstrap::connect;
 use crate::config::Config;
 use crate::machine::clock::unix_seconds;
 use crate::machine::deadline::Deadline;
-use crate::machine::host::become_owner_of;
+use crate::machine::owner::become_owner_of;
 use crate::model::{BrokerId, NodeName, PartitionId, QuorumAnswer};
 use crate::preflight::plan_here;
 use crate::start_guard::copies::{LogEnd, named};

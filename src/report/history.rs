@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::logs::log::cut;
 use crate::logs::{LONG, lock, wait};
+use crate::machine::owner;
 use crate::machine::proc::boot_id;
 use crate::model::{ActionMode, DownKind, Notice, Priority, Role};
 
@@ -256,7 +257,7 @@ fn append(state_dir: &Path, lines: &VecDeque<String>) -> (usize, io::Result<()>)
 /// disk left incomplete.
 fn open_to_write(state_dir: &Path) -> io::Result<File> {
     let path = state_dir.join(CURRENT);
-    let mut file = OpenOptions::new().read(true).append(true).create(true).mode(MODE).open(path)?;
+    let mut file = owner::open(&path, OpenOptions::new().read(true).append(true).create(true).mode(MODE))?;
     if file.metadata()?.len() == 0 {
         file.write_all(format!("{HEAD}{VERSION}\n").as_bytes())?;
         // The name of a new file is on disk only after its directory was synced.

@@ -1,24 +1,26 @@
 //! What the watchdog keeps in `state_dir` across reloads, crashes and reboots: its switches, and when it last acted.
 //! The supervisor writes both files; `kafka-node watchdog` writes the switches only if no supervisor responds.
 //!
-//! Effects: reads and writes these files, so every function may block; changes the file system user of its thread.
+//! Effects: reads and writes these files, so every function may block.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 use nix::errno::Errno;
-use nix::unistd::{AccessFlags, Gid, Uid, access, geteuid, setfsgid, setfsuid};
+use nix::unistd::{AccessFlags, access};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::checks::account::Account;
 use crate::cluster::documents::json;
 use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::host::as_root;
 use crate::machine::node_lock::remove_file;
+use crate::machine::owner::as_owner_of;
 use crate::model::{ActionOff, Automatic, Intervention, OffScope, SwitchChange, Switches, WatchdogOff, since_1970};
 
 /// This file exists only while a switch is off.
@@ -89,15 +91,14 @@ pub fn write_interventions(state_dir: &Path, interventions: &Interventions) -> R
     write(&state_dir.join(INTERVENTIONS), Some(interventions))
 }
 
-/// Prepares this thread of a command to use `state_dir`, and creates the directory if the node has never run. Root
-/// becomes the owner of the directory, because the service could not read a file of root.
-pub fn enter_as_owner(state_dir: &Path) -> io::Result<()> {
-    let existing = state_dir.ancestors().find_map(|directory| fs::metadata(directory).ok());
-    if let Some(directory) = existing.filter(|_| geteuid().is_root()) {
-        setfsgid(Gid::from_raw(directory.gid()));
-        setfsuid(Uid::from_raw(directory.uid()));
+/// Creates `state_dir` for a command, if the node has never run. Root leaves that to `setup` on a node whose service has
+/// another user, which could not use a directory of root.
+pub fn create_directory(state_dir: &Path) -> io::Result<()> {
+    if as_root() && !state_dir.exists() && Account::of_service().is_some() {
+        return Err(io::Error::other("it does not exist; run kafka-node setup first"));
     }
-    fs::create_dir_all(state_dir)
+    let nearest = state_dir.ancestors().find(|path| path.exists()).unwrap_or(state_dir);
+    as_owner_of(nearest, || fs::create_dir_all(state_dir))
 }
 
 /// Fails if this user may not read the switches, which [`read_switches`] would report as damage, or may not change

@@ -15,7 +15,7 @@ use kafka_node_core::node::TICK;
 use tokio::sync::mpsc;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::jvm::RunStore;
+use crate::jvm::{RunFileError, RunStore};
 use crate::logs::entries::Journal;
 use crate::logs::{COORDINATOR_FAILED, Entry, Losses, ReportedTrouble, Step, Troubles, audit_records};
 use crate::machine::clock::{Clock, rfc3339, rfc3339_millis};
@@ -240,7 +240,11 @@ impl Reporter {
             }
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
-                let error = std::io::Error::other(format!("failed to {error}: {cause}"));
+                let kind = match &error {
+                    RunFileError::Unreadable(_, cause) => cause.kind(),
+                    RunFileError::Invalid(..) => std::io::ErrorKind::InvalidData,
+                };
+                let error = std::io::Error::new(kind, format!("failed to {error}: {cause}"));
                 Err(StartError::System { what: "use [paths] state_dir".into(), error })
             }
         }

@@ -42,6 +42,7 @@ use crate::config::{Config, Source, load_as, rewritten};
 use crate::machine::host::{HostRoot, releases};
 use crate::machine::node_lock::TAKEOVER_RECORD;
 use crate::machine::own_directories::{PRIVATE_MODE, RUNTIME_MODE};
+use crate::machine::owner::foreign_link;
 use crate::machine::programs::Programs;
 use crate::model::Version;
 use crate::plan::separate_metadata_dir;
@@ -203,7 +204,17 @@ impl<'a> Machine<'a> {
             }
         };
         let foreign_files = meta.and_then(|meta| self.foreign_files(path, meta.dev(), owner.map(|(uid, _)| uid)));
-        [step].into_iter().chain(foreign_files).collect()
+        let steps = Vec::from_iter([step].into_iter().chain(foreign_files));
+        // The service's user could have chosen any directory of the machine as its target.
+        if steps.iter().any(|step| step.state == State::Change)
+            && let Some(link) = foreign_link(&place)
+        {
+            let link = link.display();
+            return cannot(format!(
+                "the link {link} does not belong to root: if you trust it, run chown -h root {link}"
+            ));
+        }
+        steps
     }
 
     /// Removes the empty `lost+found` of a new file system from a log directory. fsck creates it again if it needs it.

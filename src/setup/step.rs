@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
-use crate::machine::atomic_write::{Durability, edit_whole, write_whole};
+use crate::machine::atomic_write::{Durability, edit_whole, write_as_caller};
 use crate::machine::programs::quoted;
 
 use super::{Download, Machine, archive};
@@ -229,7 +229,7 @@ impl Machine<'_> {
             Action::Install(path, text) => {
                 let place = self.root.at(path);
                 let made = place.parent().map_or(Ok(()), fs::create_dir_all);
-                made.and_then(|()| write_whole(&place, text.as_bytes(), 0o644, Durability::PowerCut))
+                made.and_then(|()| write_as_caller(&place, text.as_bytes(), 0o644, Durability::PowerCut))
                     .map_err(|error| format!("cannot write {}: {error}", path.display()))
             }
             Action::Publish(from, to) | Action::Rename(from, to) => {

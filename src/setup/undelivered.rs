@@ -6,7 +6,7 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_as_caller};
 use crate::machine::host::HostRoot;
 use crate::workflow::setup::{UnitReply, UnitRequest};
 
@@ -17,7 +17,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 pub(crate) fn keep(root: &HostRoot, request: &UnitRequest, reply: &UnitReply) {
     if reply.setup.failure.is_some() {
         let text = request.to_string() + &serde_json::to_string(reply).unwrap_or_default();
-        let _ = write_whole(&root.at(FILE), text.as_bytes(), 0o600, Durability::Process); // the journal has it too
+        let _ = write_as_caller(&root.at(FILE), text.as_bytes(), 0o600, Durability::Process); // the journal has it too
     }
 }
 

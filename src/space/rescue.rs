@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::machine::background::spawn;
 use crate::machine::clock::{Clock, unix_seconds};
 use crate::machine::deadline::Deadline;
-use crate::machine::host::as_owner_of;
+use crate::machine::owner::as_owner_of;
 use crate::model::{Role, WaitReason};
 
 use super::quota_requests::{Brake, Rate, steps};

@@ -22,7 +22,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::checks::{binds, data_directories};
 use crate::config::{self, Config, Source, TRIAL_DROP_IN, TrialCluster};
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_as_caller};
 use crate::machine::host::HostRoot;
 use crate::machine::sockets;
 use crate::security::cluster_key;
@@ -104,7 +104,7 @@ impl Trial {
         // The main file comes last: without the drop-in it would describe a node on all addresses.
         for (path, text) in files.iter().rev() {
             let path = Path::new(path);
-            write_whole(path, text.as_bytes(), 0o600, Durability::PowerCut).map_err(cannot("write", path))?;
+            write_as_caller(path, text.as_bytes(), 0o600, Durability::PowerCut).map_err(cannot("write", path))?;
         }
         let main = self.dir.join(MAIN_FILE);
         if !cluster_key::file(&main).exists() {

@@ -22,6 +22,7 @@ mod package;
 mod page;
 #[path = "../support/release.rs"]
 mod release;
+mod root_commands;
 mod root_unit;
 mod setup;
 mod units;

@@ -9,7 +9,8 @@ use kafka_node::checks::Weight;
 use kafka_node::checks::surroundings::{HostAccess, closed_configuration};
 use kafka_node::client::connection::connector::Connector;
 use kafka_node::diagnosis::node::examine;
-use kafka_node::machine::host::{HostRoot, as_owner_of};
+use kafka_node::machine::host::HostRoot;
+use kafka_node::machine::owner::as_owner_of;
 use kafka_node::machine::programs::SystemPrograms;
 
 use crate::builder::read;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
 use crate::machine::clock::rfc3339;
+use crate::machine::owner::as_owner_of;
 use crate::machine::proc::boot_id;
 use crate::model::{NodeFacts, NodeName, Presence};
 
@@ -68,8 +69,10 @@ fn boot(runtime_dir: &Path) -> Result<String, String> {
         let fresh = id(RANDOM).ok()?;
         // A link appears with its whole content, and never replaces an existing file.
         let draft = marker_file.with_extension(&fresh);
-        let _ = fs::write(&draft, &fresh).and_then(|()| fs::hard_link(&draft, &marker_file));
-        let _ = fs::remove_file(&draft);
+        let _ = as_owner_of(runtime_dir, || {
+            let linked = fs::write(&draft, &fresh).and_then(|()| fs::hard_link(&draft, &marker_file));
+            fs::remove_file(&draft).and(linked)
+        });
         read() // the content of the file, also if another process created it first
     });
     Ok(marker.map_or_else(|| kernel.clone(), |marker| format!("{kernel}/{marker}")))

@@ -23,7 +23,7 @@ use nix::unistd::Group;
 use crate::checks::identity_file;
 use crate::checks::start_facts::METADATA_LOG;
 use crate::config::{full_then_short, local_addresses};
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_as_caller};
 use crate::machine::host::release_in;
 use crate::machine::proc::NODE_TAG;
 use crate::machine::processes::{HIDDEN_PROCESSES, boot_time, hides_others};
@@ -415,7 +415,7 @@ pub fn write(path: &Path, text: &str, force: bool) -> Result<(), String> {
     };
     let of_service = || Some(Group::from_name("kafka").ok()??.gid.as_raw());
     let gid = if gid == Some(0) { of_service().or(gid) } else { gid };
-    write_whole(&path, text.as_bytes(), 0o640, Durability::PowerCut).map_err(|error| match error.kind() {
+    write_as_caller(&path, text.as_bytes(), 0o640, Durability::PowerCut).map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => "permission denied".to_owned(),
         ErrorKind::NotFound => "no such directory".to_owned(),
         _ => error.to_string().to_lowercase(),

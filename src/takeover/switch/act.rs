@@ -21,7 +21,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
 use crate::config::Config;
-use crate::machine::atomic_write::{Durability, write_whole};
+use crate::machine::atomic_write::{Durability, write_as_caller};
 use crate::machine::capped;
 use crate::machine::deadline::Deadline;
 use crate::machine::node_lock::{TAKEOVER_RECORD, remove_file};
@@ -94,7 +94,7 @@ impl Executor for Machine {
             fs::create_dir(directory).and_then(|()| fs::set_permissions(directory, fs::Permissions::from_mode(0o755)))
         };
         let written = if directory.is_dir() { Ok(()) } else { create() };
-        let written = written.and_then(|()| write_whole(path, text.as_bytes(), 0o644, Durability::PowerCut));
+        let written = written.and_then(|()| write_as_caller(path, text.as_bytes(), 0o644, Durability::PowerCut));
         written.map_err(|error| format!("cannot write {}: {error}", path.display()))
     }
 
@@ -157,7 +157,7 @@ impl Executor for Machine {
 pub fn write_record(state_dir: &Path, old: &[OldService]) -> Result<(), String> {
     let path = state_dir.join(TAKEOVER_RECORD);
     let text = serde_json::to_vec_pretty(old).unwrap_or_default();
-    write_whole(&path, &text, MODE, Durability::PowerCut)
+    write_as_caller(&path, &text, MODE, Durability::PowerCut)
         .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 

@@ -440,6 +440,7 @@ fn owner_and_mode_show_what_another_user_cannot_use() {
     fs::write(data.join(".lock"), "").expect("written");
     config.kafka.log_dirs = vec![data.clone()];
     let paths = [dir.path().to_owned(), data.clone(), data.join(".lock")];
+    let unit = [("unit".to_owned(), Ok(format!("[Service]\nSupplementaryGroups={}\n", nix::unistd::getegid())))];
     for (modes, expected) in [
         ([0o700, 0o777, 0o666], Some(0)),
         ([0o755, 0o755, 0o666], Some(1)),
@@ -450,7 +451,7 @@ fn owner_and_mode_show_what_another_user_cannot_use() {
             .iter()
             .zip(modes)
             .for_each(|(path, mode)| fs::set_permissions(path, PermissionsExt::from_mode(mode)).expect("set"));
-        let found = closed_paths(&config, "nobody").into_iter().find(|closed| closed.path == data);
+        let found = closed_paths(&config, "nobody", &unit).into_iter().find(|closed| closed.path == data);
         assert_eq!(found.map(|closed| closed.obstacle), expected.map(|index: usize| paths[index].clone()), "{modes:?}");
     }
 }
