@@ -50,6 +50,7 @@ mod takeover;
 mod timeline;
 mod together;
 mod trial;
+mod unsupervised;
 mod upgrade;
 mod verify;
 mod warm;
@@ -65,11 +66,12 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::config::{self, Config, Source};
-use crate::jvm::{former, started};
+use crate::jvm::started;
 use crate::machine::host::HostRoot;
 use crate::machine::node_config;
 use crate::machine::unit_environment;
 use crate::report::ask;
+use crate::report::stop_record::StopRecord;
 
 pub use common::Exit;
 use display::help;
@@ -600,16 +602,14 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::Upgrade(args) => with_running(&line.source, |config| upgrade::upgrade(&config, &line.source, &args)),
         Command::Recover(args) => with_running(&line.source, |config| recover::recover(&config, &args)),
         Command::Backup(args) => with_running(&line.source, |config| backup::backup(&config, &args)),
-        Command::Stop(args) => with_running(&line.source, |config| stop::stop(&config, &args)),
+        Command::Stop(args) if args.cluster => with_running(&line.source, |config| stop::stop(&config, &args)),
+        Command::Stop(args) => with_any_config(&line.source, |config| stop::stop(&as_running(&config), &args)),
         Command::Child => child::child(),
         Command::OpenJars => child::open_jars(),
         Command::ProbeDisks => child::probe_disks(),
         Command::WriteBack => child::write_back(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
-        Command::Sweep { now } => match former::for_stop(&line.source.resolve(), &line.source.tag()) {
-            Ok(config) => sweep::sweep(&config, now),
-            Err(errors) => fail(Exit::BadConfig, &errors.to_string()),
-        },
+        Command::Sweep { now } => with_any_config(&line.source, |config| sweep::sweep(&config, now)),
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),
         Command::Restart(_) => fail(Exit::Usage, &help::use_systemctl("restart")),
         Command::Reload(_) => fail(Exit::Usage, &help::use_systemctl("reload")),
@@ -677,10 +677,30 @@ fn with_paths(source: &SourceArgs, command: impl FnOnce(NodePaths) -> Exit) -> E
         Err(errors) => errors.to_string(),
     };
     let Some((runtime_dir, report)) = ask::find_supervisor(&source.tag()) else {
-        return fail(Exit::BadConfig, &errors);
+        let last = unsupervised::config_for_stop(source).ok();
+        let Some(last) = last.filter(|last| StopRecord::read(&last.paths.runtime_dir).is_some()) else {
+            return fail(Exit::BadConfig, &errors);
+        };
+        print_error(&format!("{errors}\n"));
+        let (name, paths) = (last.this_node().name.to_string(), last.paths);
+        return command(NodePaths { name, runtime_dir: paths.runtime_dir, state_dir: paths.state_dir, config: None });
     };
     print_error(&format!("{errors}\n\nkafka-node still runs with the previous configuration:"));
     command(NodePaths { name: report.node.name, runtime_dir, state_dir: report.node.state_dir, config: None })
+}
+
+/// Runs a command that stops the node. A typing error in the configuration must not prevent that.
+fn with_any_config(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exit {
+    let invalid = node_config::load_in_phase(&source.resolve()).err();
+    match unsupervised::config_for_stop(source) {
+        Ok(config) => {
+            if let Some(errors) = invalid {
+                print_error(&format!("{errors}\n\nthis node cannot start again until that is corrected"));
+            }
+            command(config)
+        }
+        Err(errors) => fail(Exit::BadConfig, &errors),
+    }
 }
 
 fn with_config(source: &SourceArgs, command: impl FnOnce(Config) -> Exit) -> Exit {

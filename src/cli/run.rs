@@ -18,7 +18,7 @@ use crate::jvm::{deleting_edit, running_roles};
 use crate::logs::oneshot::is_for_the_journal;
 use crate::machine::proc::{NODE_TAG, tagged_state_dirs};
 use crate::machine::reboot::wall;
-use crate::machine::{NodeLock, StartError, host, mounts, node_config};
+use crate::machine::{NodeLock, StartError, host, mounts, node_config, owner};
 use crate::membership::left;
 use crate::model::Priority;
 use crate::plan::Plan;
@@ -59,6 +59,7 @@ pub(super) fn run(source: &SourceArgs) -> Exit {
     if let Err(error) = user::leave_root(&config) {
         return fail(Exit::No, &error);
     }
+    owner::keep_own_rights();
     let until_repair = exit_until_repair(Some(&config));
     let (plan, lock) = match prepare(source, config, until_repair) {
         Ok(prepared) => prepared,

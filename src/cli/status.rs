@@ -18,11 +18,12 @@ use crate::report::ask::{self, ControlError};
 use crate::report::history::Entry;
 use crate::report::page::{disk, memory};
 use crate::report::status::{EventReport, StatusReport, WaitingReport};
+use crate::report::stop_record::StopRecord;
 
 use super::common::{Row, table};
 use super::display::colour::Colours;
 use super::display::repeat::{Reading, wait, watch};
-use super::{Exit, NodePaths, plan, why};
+use super::{Exit, NodePaths, plan, unsupervised, why};
 
 /// Events in `status`; `--json` has more.
 const SHOWN_EVENTS: usize = 10;
@@ -84,7 +85,10 @@ pub(super) fn read(runtime_dir: &Path, render: &dyn Fn(&StatusReport) -> String)
         Err(error) => Reading {
             exit: Exit::Unavailable,
             output: String::new(),
-            errors: vec![describe_control_error(&error)],
+            errors: vec![match StopRecord::read(runtime_dir) {
+                Some(record) => unsupervised::describe(&record, "this node"),
+                None => describe_control_error(&error),
+            }],
             obstacles: vec![Obstacle::new("supervisor", &error.to_string())],
         },
     }

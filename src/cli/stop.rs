@@ -20,6 +20,7 @@ use crate::machine::deadline::{Deadline, poll, poll_forever};
 use crate::machine::proc::is_running;
 use crate::model::{NodeState, Presence};
 use crate::report::ask::{self, ControlError};
+use crate::report::stop_record::StopRecord;
 use crate::supervisor::SAFETY_LIMIT;
 use crate::upgrade::stages::document::UpgradeDoc;
 use crate::workflow::consent::Consent;
@@ -28,7 +29,7 @@ use super::can_reboot::{causes, denial_lines};
 use super::common::{block_on, confirm, fail, interrupted, log_change, print, terminal, user_and_node, with_store};
 use super::key::require_key;
 use super::status::describe_control_error;
-use super::{Exit, reset};
+use super::{Exit, reset, unsupervised};
 
 /// Interval between two queries of the status.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -47,7 +48,7 @@ pub(super) struct StopArgs {
     now: bool,
     /// Stop all nodes, without the safety check; needs --because or --withdraw
     #[arg(long)]
-    cluster: bool,
+    pub cluster: bool,
     /// Reason, for the journal
     #[arg(long, visible_alias = "reason", value_name = "TEXT", requires = "cluster")]
     because: Option<String>,
@@ -62,6 +63,9 @@ pub(super) struct StopArgs {
 pub(super) fn stop(config: &Config, args: &StopArgs) -> Exit {
     if args.cluster {
         return cluster(config, args);
+    }
+    if let Some(record) = StopRecord::read(&config.paths.runtime_dir) {
+        return unsupervised::stop(config, &record, args.now || args.yes);
     }
     if let Err(exit) = confirm_unsafe_stop(config, args) {
         return exit;

@@ -21,6 +21,7 @@ use crate::machine::deadline::Deadline;
 use crate::machine::node_release::chosen_release;
 use crate::model::{Code, Shortage};
 use crate::report::status::StatusReport;
+use crate::report::stop_record::StopRecord;
 
 use super::common::{Row, table};
 use super::display::colour::Colours;
@@ -37,6 +38,9 @@ const AFTER_LIMIT: Duration = Duration::from_millis(700);
 const STRAYS_LIMIT: Duration = Duration::from_millis(500);
 
 pub(super) fn why(node: &NodePaths, json: bool) -> Exit {
+    if let Some(record) = StopRecord::read(&node.runtime_dir) {
+        return super::unsupervised::why(&record, node, json);
+    }
     if let Some(config) = node.config.as_ref().filter(|config| supervision::find(config) == Supervision::Plain) {
         return super::why_plain::why(config, json);
     }

@@ -10,6 +10,7 @@ use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
@@ -18,17 +19,28 @@ use nix::unistd::{Gid, Group, Uid, User, geteuid, getgrouplist, setfsgid, setfsu
 use super::host::{HostRoot, as_root};
 use super::root_only::{self, MOST_LINKS};
 
+static IS_SERVICE: AtomicBool = AtomicBool::new(false);
+
+/// Says that this process is the service. If that runs as root, the owner of a directory may be unable to reach it.
+pub(crate) fn keep_own_rights() {
+    IS_SERVICE.store(true, Ordering::Relaxed);
+}
+
+fn acts_for_another_user() -> bool {
+    as_root() && !IS_SERVICE.load(Ordering::Relaxed)
+}
+
 /// Runs `work` with the rights that the owner of `directory` has on files, if this process runs as root. Those of the
 /// other threads do not change. Root gets an error if the directory is missing.
 pub fn as_owner_of<T>(directory: &Path, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    let _switched = if as_root() { FileUser::of(directory)? } else { None };
+    let _switched = if acts_for_another_user() { FileUser::of(directory)? } else { None };
     work()
 }
 
 /// Opens a file of the service, and creates it as the owner of its directory if `options` say so.
 pub(crate) fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
     let directory = directory_of(path);
-    if !as_root() || root_only::require(&HostRoot::machine(), directory).is_ok() {
+    if !acts_for_another_user() || root_only::require(&HostRoot::machine(), directory).is_ok() {
         return options.open(path);
     }
     let mut options = options.clone();
@@ -78,7 +90,7 @@ pub(crate) fn gid_of(name: &str) -> Option<Gid> {
     name.parse().ok().map(Gid::from_raw).or_else(|| Some(Group::from_name(name).ok()??.gid))
 }
 
-/// The first link on the way to `path` that belongs neither to root nor to the user of this process.
+/// The first link on the way to `path` that a user can have planted, other than root and the user of this process.
 pub(crate) fn foreign_link(path: &Path) -> Option<PathBuf> {
     walk(path).ok().filter(|(_, meta)| meta.is_symlink()).map(|(link, _)| link)
 }
@@ -97,12 +109,18 @@ fn walk(path: &Path) -> io::Result<(PathBuf, Metadata)> {
         rest = rest.iter().skip(1).collect();
         match fs::symlink_metadata(&next)? {
             found if !found.is_symlink() => (at, meta) = (next, found),
-            link if link.uid() != 0 && link.uid() != geteuid().as_raw() => return Ok((next, link)),
+            link if is_foreign(&link, &meta) => return Ok((next, link)),
             _ if links == MOST_LINKS => return Err(Errno::ELOOP.into()),
             _ => (rest, links) = (fs::read_link(&next)?.join(rest), links + 1),
         }
     }
     Ok((at, meta))
+}
+
+/// In a `directory` that only root can change, root has chosen the link, whatever its owner.
+fn is_foreign(link: &Metadata, directory: &Metadata) -> bool {
+    let is_closed = directory.uid() == 0 && directory.mode() & 0o022 == 0;
+    !is_closed && link.uid() != 0 && link.uid() != geteuid().as_raw()
 }
 
 /// While it exists, this thread of root accesses files as another user.

@@ -24,6 +24,8 @@ use super::programs::{Programs, SystemPrograms};
 const WANTED: &str = "reboot-wanted";
 /// Time limit for each query to systemd; there are at most two.
 const SYSTEMD_LIMIT: Duration = Duration::from_secs(2);
+/// The same for a process that asks only once. An unknown answer would let a reboot pass without the safety check.
+const ONLY_QUERY_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for `wall`, which blocks on a terminal that is paused with ^S.
 const WALL_LIMIT: Duration = Duration::from_secs(5);
 /// systemd starts this target for every reboot, power-off, halt and kexec, and for nothing else.
@@ -39,6 +41,11 @@ const POWER_OFF_TARGETS: [&str; 2] = ["poweroff.target", "halt.target"];
 /// that can still be cancelled.
 pub fn ask_going_down() -> SystemOutcome {
     going_down(&mut SystemPrograms(SYSTEMD_LIMIT))
+}
+
+/// As [`ask_going_down`], but also awaits the reply of a slow machine.
+pub fn await_going_down() -> SystemOutcome {
+    going_down(&mut SystemPrograms(ONLY_QUERY_LIMIT))
 }
 
 /// `is-system-running` exits with 1 for all states but one, so only its output counts. Until the boot has finished, it

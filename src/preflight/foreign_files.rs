@@ -28,7 +28,8 @@ pub(super) fn findings(plan: &Plan, rights: &Rights) -> Vec<Finding> {
     let paths = &plan.config.paths;
     let needed = needed_files(&paths.state_dir).map(|(path, _)| path);
     let mut closed = Vec::new();
-    for directory in [&paths.state_dir, &paths.runtime_dir, &paths.cache_dir] {
+    let directories = [&paths.state_dir, &paths.runtime_dir, &paths.cache_dir];
+    for directory in directories {
         for entry in entries(directory).into_iter().filter(|entry| !needed.contains(entry)) {
             if is_closed(&entry, rights) {
                 closed.push(entry);
@@ -43,15 +44,16 @@ pub(super) fn findings(plan: &Plan, rights: &Rights) -> Vec<Finding> {
     let finding = |path: &PathBuf| {
         let weight = if is_working_directory(path) { Weight::Refuse } else { Weight::Warn };
         let text = format!("the service's user lacks a permission for {}", path.display());
-        Finding::new(weight, "directory-owner", text, remedy(path, rights))
+        let is_entry = |it: &&Path| it.parent().is_some_and(|parent| directories.iter().any(|own| *own == parent));
+        Finding::new(weight, "directory-owner", text, remedy(path.ancestors().find(is_entry).unwrap_or(path), rights))
     };
     closed.iter().take(MOST_FINDINGS).map(finding).collect()
 }
 
-/// What gives `path` to the service.
-pub(super) fn remedy(path: &Path, rights: &Rights) -> String {
-    let path = quoted(&path.display().to_string());
-    format!("as root: chown -hR {}: {path} && chmod -R u+rwX {path}", rights.user())
+/// What gives `entry` to the service. It must be directly in a configured directory: the service can replace any name
+/// below that by a link, and `chown -h` only spares the last name of a path.
+pub(super) fn remedy(entry: &Path, rights: &Rights) -> String {
+    format!("as root: chown -hR {}: {}", rights.user(), quoted(&entry.display().to_string()))
 }
 
 fn entries(directory: &Path) -> Vec<PathBuf> {

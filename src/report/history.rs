@@ -55,6 +55,7 @@ const BOOT_CHARS: usize = 8;
 const TEXT_CAP: usize = 2048;
 pub(super) const LOSS: &str = "loss";
 pub(crate) const ORDER: &str = "order";
+const STOP: &str = "stop";
 const STEP: &str = "step";
 const SUPERVISOR_START: &str = "supervisor-start";
 const SUPERVISOR_END: &str = "supervisor-end";
@@ -72,6 +73,8 @@ struct HistoryQueue {
     boot: Option<String>,
     /// The last entry about an earlier supervisor.
     before: Option<Entry>,
+    /// The node has stopped since that entry.
+    has_stopped: bool,
 }
 
 #[derive(Debug, Default)]
@@ -92,8 +95,8 @@ struct HistoryState {
 }
 
 impl History {
-    /// Reads the history in `state_dir` and starts the thread that appends to it. The caller must hold the node's lock,
-    /// so that no other process writes. `log_problem` receives problems with the files, now and later; it must not
+    /// Reads the history in `state_dir` and starts the thread that appends to it. No other supervisor may run, so
+    /// that only one process writes. `log_problem` receives problems with the files, now and later; it must not
     /// block. The node also runs without a history.
     pub fn open(state_dir: &Path, log_problem: impl Fn(Priority, &str) + Send + 'static) -> io::Result<History> {
         let mut stored = read(state_dir).unwrap_or_else(|error| {
@@ -104,6 +107,8 @@ impl History {
             log_problem(Priority::Info, &format!("the history in {}: {problems}", state_dir.display()));
         }
         let before = stored.entries.iter().rfind(|entry| entry.is_of_supervisor()).cloned();
+        let mut since = stored.entries.iter().rev().take_while(|entry| !entry.is_of_supervisor());
+        let has_stopped = since.any(Entry::is_end_of_stop);
         stored.entries.retain(|entry| !entry.is_step());
         let losses = stored.entries.iter().filter(|entry| entry.kind == LOSS).cloned().collect();
         let skipped = stored.entries.len().saturating_sub(RECENT);
@@ -114,7 +119,8 @@ impl History {
             ..HistoryState::default()
         };
         let boot = boot_id().ok().map(|id| id.chars().take(BOOT_CHARS).collect());
-        let shared = Arc::new(HistoryQueue { state: Mutex::new(state), changed: Condvar::new(), boot, before });
+        let shared =
+            Arc::new(HistoryQueue { state: Mutex::new(state), changed: Condvar::new(), boot, before, has_stopped });
         let (writer, state_dir) = (Arc::clone(&shared), state_dir.to_owned());
         std::thread::Builder::new().name("history".to_owned()).spawn(move || writer.write(&state_dir, log_problem))?;
         Ok(History { shared })
@@ -142,8 +148,19 @@ impl History {
 
     /// Records that this supervisor starts, and what is known about the exit of the previous supervisor.
     pub fn supervisor_starts(&self, at: &str) {
-        let (boot, before) = (self.shared.boot.as_deref(), self.shared.before.as_ref());
-        self.note(Entry::supervisor_start(at, own_pid(), boot, before));
+        let HistoryQueue { boot, before, has_stopped, .. } = &*self.shared;
+        let mut before = before.clone();
+        // That supervisor was gone before its machine went down, so a new boot says nothing about its exit.
+        if *has_stopped && let Some(before) = &mut before {
+            before.boot = None;
+        }
+        self.note(Entry::supervisor_start(at, own_pid(), boot.as_deref(), before.as_ref()));
+    }
+
+    /// Whether a supervisor has started in this boot, and neither its exit nor a stop is recorded.
+    pub(crate) fn has_start_without_stop(&self) -> bool {
+        let HistoryQueue { boot, before, has_stopped, .. } = &*self.shared;
+        !has_stopped && before.as_ref().is_some_and(|it| it.kind == SUPERVISOR_START && it.boot == *boot)
     }
 
     /// Records that this supervisor exits: see [`Entry::supervisor_end`].
@@ -486,6 +503,15 @@ impl Entry {
     pub fn step(at: &str, role: Role, step: &str) -> Entry {
         let (service, cause) = (Some(role.to_string()), Some(step.to_owned()));
         Entry { service, cause, ..Entry::new(at, STEP, "") }
+    }
+
+    /// A step of a stop that has no notice, because no supervisor runs.
+    pub fn stop(at: &str, cause: &str, text: &str) -> Entry {
+        Entry { cause: Some(cause.to_owned()), ..Entry::new(at, STOP, text) }
+    }
+
+    fn is_end_of_stop(&self) -> bool {
+        self.kind == STOP && matches!(self.cause.as_deref(), Some("clean" | "unclean"))
     }
 
     /// Whether the entry is only a step of a startup. Steps are for `kafka-node timeline` and are not events of their

@@ -18,6 +18,7 @@ pub(crate) mod peers;
 pub(crate) mod progress;
 pub(crate) mod resources;
 pub(crate) mod status;
+pub(crate) mod stop_record;
 pub(crate) mod timeline;
 pub(crate) mod watchdog;
 pub(crate) mod watchdog_files;

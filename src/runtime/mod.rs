@@ -30,6 +30,7 @@ mod signal;
 mod space;
 mod start_files;
 pub mod systemd;
+pub(crate) mod unsupervised;
 mod voters;
 mod watchdog;
 mod write_back;

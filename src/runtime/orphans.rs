@@ -3,9 +3,9 @@
 //! the middle of a log call: a typo in a configuration file would take down a healthy broker.
 //!
 //! `cli::run` calls this module, which reads the output, reports the problem, and waits until the configuration is
-//! valid. It starts no JVM and makes no decisions about them. After a SIGTERM it stops the JVMs in the normal order.
+//! valid. It starts no JVM and makes no decisions about them. After a SIGTERM, `unsupervised` stops them.
 //!
-//! Effects: runs its own loop, reads pipes and `/proc`, writes to stderr.
+//! Effects: runs its own loop, reads pipes and `/proc`, writes to stderr; asks systemd about a shutdown.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
@@ -22,26 +22,26 @@ use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, Source, secret_values};
-use crate::jvm::{RunFile, RunProcess, SweepReport, adopt, alive, former, orphan_leaders, sweep};
+use crate::jvm::{RunFile, RunProcess, adopt, alive, former};
 use crate::logs::{Framer, Lines, LogRecord, QUIET, RecordHandler, readable};
 use crate::machine::background::spawn_blocking;
 use crate::machine::node_lock::{NodeLock, mark_stop, unmark_stop};
 use crate::machine::proc::tagged_state_dirs;
 use crate::machine::processes::command_line;
-use crate::model::Role;
+use crate::machine::reboot::await_going_down;
+use crate::model::{Role, SystemOutcome};
 use crate::plan::properties::parse;
 
 use super::event_loop::{Before, SuccessorCheck};
 use super::signal::{SignalRequest, Signals};
 use super::systemd;
+use super::unsupervised::{UnsupervisedStop, holds_stops};
 
 /// Interval between two checks of the configuration.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between two starts that fail for a reason which only a start can check. Each one adds two entries to the
 /// history.
 const START_INTERVAL: Duration = Duration::from_secs(300);
-/// The grace period of each JVM: the default of `[stop] grace`, if the configured value cannot be read.
-const GRACE: Duration = Duration::from_secs(300);
 /// Bytes per read.
 const CHUNK: usize = 16 * 1024;
 
@@ -212,12 +212,14 @@ async fn stop(orphans: &[Orphans], config: Option<&Config>) -> bool {
     let mut clean = true;
     for Orphans { state_dir, .. } in orphans {
         let _ = mark_stop(state_dir);
-        if let Some(config) = config.filter(|config| config.paths.state_dir == *state_dir)
-            && let Err(warning) = orphan_leaders::move_leaders(config).await
+        let config = config.filter(|config| config.paths.state_dir == *state_dir);
+        let stop = UnsupervisedStop::begin(state_dir, config, |_, text| print_stderr(&format!("kafka-node: {text}")));
+        if config.is_some_and(holds_stops)
+            && let Ok(SystemOutcome::GoingDown { powers_off }) = spawn_blocking(await_going_down).await
         {
-            print_stderr(&format!("kafka-node: {warning}"));
+            stop.hold(powers_off).await;
         }
-        let report: SweepReport = sweep(state_dir, config.map_or(GRACE, |config| config.stop.grace)).await;
+        let report = stop.finish().await;
         print_stderr(&report.to_string());
         clean &= report.is_clean();
         if report.is_clean() {

@@ -333,8 +333,8 @@ fn a_shutdown_sweeps_after_the_service_and_before_its_disks_and_network() {
     let of =
         |name: &str| Vec::from_iter(directives_of(unit).into_iter().filter(|it| it.name == name).map(|it| it.value));
     assert_eq!(
-        [of("ExecStop"), of("User"), of("TimeoutStopSec")],
-        ["ExecStopPost", "User", "TimeoutStopSec"].map(|it| [value_of(it)])
+        [of("ExecStop"), of("User"), of("SupplementaryGroups"), of("TimeoutStopSec")],
+        ["ExecStopPost", "User", "SupplementaryGroups", "TimeoutStopSec"].map(|it| [value_of(it)])
     );
     assert_eq!(of("RemainAfterExit"), ["yes"]);
     assert!(

@@ -17,6 +17,7 @@ mod settings;
 mod shown;
 mod stops;
 mod strangers;
+mod unsupervised;
 mod watchdog;
 mod write_back;
 

@@ -14,7 +14,7 @@ const NODE: &str = r#"set -eux; chmod 755 . /opt /mnt /run /etc /var/lib /var/ca
         "java.home = '/mnt/java'" "kafka.home = '/mnt/home'" "zookeeper = { data_dir = '/mnt/data', heap = '64m' }" >$main
     kafka-node setup --yes >/dev/null
     mkdir -p /etc/systemd/system; printf '[Service]\nUser=kafka\n' >/etc/systemd/system/kafka-node.service
-    trap 'cat /mnt/log; kill -KILL ${supervisor:-} ${jvm:-} ${sweep:-} || :' EXIT
+    trap 'cat /mnt/log; kill -KILL ${supervisor:-} ${jvm:-} || :' EXIT
     as_kafka='setpriv --reuid=kafka --regid=kafka --init-groups'
     start() {
         ${1-$as_kafka} kafka-node run >>/mnt/log 2>&1 & supervisor=$!
@@ -55,6 +55,15 @@ fn a_node_that_root_has_always_run_stays_that_of_root() {
 }
 
 #[test]
+fn a_link_in_a_directory_of_root_may_belong_to_any_user() {
+    on_node(
+        r#"ln -s /var/lib /mnt/deployed; chown -h daemon /mnt/deployed
+        echo "paths.state_dir = '/mnt/deployed/kafka-node'" >>$main
+        start; crash; says 'after SIGTERM' kafka-node sweep --now; jvm=; has_no_file_of_root"#,
+    );
+}
+
+#[test]
 fn root_changes_nothing_behind_a_link_of_the_service() {
     on_node(
         r#"install -d -m 700 /mnt/private; echo kept >/mnt/private/file
@@ -62,7 +71,7 @@ fn root_changes_nothing_behind_a_link_of_the_service() {
         says 'after SIGTERM' kafka-node sweep --now; jvm=
         $as_kafka ln -sf /mnt/private/file $state/supervisor.lock; says 'cannot lock' kafka-node sweep --now
         $as_kafka ln -s /mnt/private /mnt/data/state; echo "paths.state_dir = '/mnt/data/state'" >>$main
-        says 'not accessible' kafka-node watchdog off --because test
+        says 'Permission denied' kafka-node watchdog off --because test
         says 'the link /mnt/data/state does not belong to root' kafka-node setup --yes
         test "$(stat -c %U /mnt/private) $(ls -A /mnt/private) $(cat /mnt/private/file)" = 'root file kept'"#,
     );
@@ -80,7 +89,61 @@ fn check_names_each_file_of_root_with_a_command_that_repairs_it() {
             says 'cannot start' kafka-node check; grep -q "permission for $file$" said; repair
         done
         install -m 640 /dev/null $state/orders-seen; says "warning.*$state/orders-seen" kafka-node check; repair
+        install -d -m 700 /mnt/private; touch /mnt/private/file; $as_kafka install -D -m 0 /dev/null $state/x/file
+        says "permission for $state/x/file" kafka-node check; rm -r $state/x; $as_kafka ln -s /mnt/private $state/x
+        repair || :; test "$(stat -c %U%a /mnt/private) $(stat -c %U /mnt/private/file)" = 'root700 root'; rm $state/x
         install -d -m 770 /mnt/data/version-2; says 'cannot start' kafka-node check; grep -q /mnt/data/version-2 said
         chgrp kafka /mnt/data/version-2; says 'localhost: can start' kafka-node check"#,
     );
+}
+
+#[test]
+fn root_sweeps_the_jvms_of_the_service_with_an_invalid_configuration() {
+    on_node(
+        r#"start; for _ in $(seq 1200); do test ! -e $state/zookeeper.ready || break; sleep 0.05; done; crash
+        echo '[kafka' >>$main; says 'after SIGTERM' kafka-node sweep --now; jvm=; has_no_file_of_root"#,
+    );
+}
+
+/// A crash of the supervisor, and then a reboot. The fake JVM does not serve the maintenance lock, so the safety check
+/// never passes. systemd needs longer for its reply than a supervisor waits for one.
+const REBOOT_AFTER_CRASH: &str = r#"await() { for _ in $(seq 1200); do ! "$@" || return 0; sleep 0.05; done; false; }
+    start; await test -e $state/zookeeper.ready; crash
+    printf '#!/bin/sh\n[ "$1" != is-system-running ] || { sleep 3; echo stopping; }\n' >/mnt/systemctl
+    chmod 755 /mnt/systemctl; mount --bind /mnt/systemctl "$(command -v systemctl)"
+    exits() { code=$1; shift; got=0; "$@" >said 2>&1 || got=$?; cat said; test $got = $code; }
+    is_held() {
+        await says 'gate: not safe to stop yet' kafka-node why; says '"code": "gate"' kafka-node why --json
+        exits 69 kafka-node status; grep -q 'to end the wait: kafka-node stop --now' said
+        exits 75 kafka-node stop; grep -q 'to end the wait: kafka-node stop --now' said
+        test -n "$(tr -d '\0' </proc/$jvm/cmdline)"
+    }
+    has_stopped() { wait $supervisor; supervisor=; test -z "$(tr -d '\0' </proc/$jvm/cmdline)"; jvm=; }
+"#;
+
+#[test]
+fn the_operator_sees_and_ends_the_wait_of_the_sweep_and_the_history_has_it() {
+    on_node(&format!(
+        r#"{REBOOT_AFTER_CRASH}
+        $as_kafka kafka-node sweep >>/mnt/log 2>&1 & supervisor=$!
+        is_held; kafka-node stop --now; has_stopped
+        umount "$(command -v systemctl)"; $as_kafka sed -i 's/"boot":"/&earlier-/' $state/history
+        start; await grep -q '"after-' $state/history; stop
+        causes=$(grep -E '"kind":"(stop|supervisor-start)"' $state/history | sed 's/.*"cause":"//; s/".*//' | head -5)
+        test "$(echo $causes)" = 'first waits asked-again clean after-death'"#
+    ));
+}
+
+#[test]
+fn an_invalid_configuration_holds_the_reboot_too() {
+    for command in ["stop", "sweep"] {
+        on_node(&format!(
+            r#"{REBOOT_AFTER_CRASH}
+            echo '[kafka' >/etc/kafka-node/conf.d/typo.toml
+            $as_kafka kafka-node run >>/mnt/log 2>&1 & supervisor=$!
+            await grep -q unsupervised /mnt/log; kill $supervisor
+            is_held; exits 0 kafka-node {command} --now; grep -q typo.toml said; grep -q 'cannot start again' said
+            has_stopped"#
+        ));
+    }
 }

@@ -13,9 +13,10 @@ use crate::machine::background::spawn_blocking;
 use crate::machine::node_lock::mark_stop;
 use crate::machine::reboot::{self, wall};
 use crate::membership::voters::replace;
-use crate::model::{DownKind, Notice, Priority, Progress, Role, Span};
+use crate::model::{DownKind, Notice, Priority, Progress, Role};
 use crate::plan;
 use crate::runtime::before_start::Preflight;
+use crate::runtime::unsupervised::held_shutdown;
 use crate::start_guard::guard::is_alarm;
 use crate::supervisor::{Action, Probe};
 
@@ -170,11 +171,9 @@ impl EventLoop {
     fn wall(&self, notice: &Notice) {
         let stop = &self.plan.config.stop;
         let text = match notice {
-            Notice::GateWaits { kind: DownKind::Stop, .. } => format!(
-                "kafka-node: {notice}; it waits at most {}; help: log in again and run kafka-node why; to end the wait: \
-                 kafka-node stop --now",
-                Span(stop.gate_limit)
-            ),
+            Notice::GateWaits { kind: DownKind::Stop, .. } => {
+                format!("kafka-node: {}", held_shutdown(notice, stop.gate_limit))
+            }
             Notice::GateExpired { .. } => format!("kafka-node: {notice}"),
             _ => return, // no other notice delays a shutdown
         };
