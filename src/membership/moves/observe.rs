@@ -142,10 +142,10 @@ pub(super) async fn read(
         ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => client.features(deadline.left()).await,
     };
     let level = features.map_err(text)?.get("metadata.version").copied().unwrap_or(0);
-    let (can_cordon, refuses_cordoned) = (level >= CORDONS_SINCE, level > CORDONS_SINCE);
+    let can_cordon = level >= CORDONS_SINCE;
 
     let uses_zookeeper = config.uses_zookeeper();
-    let mut observed = Observed { reassignments, uses_zookeeper, can_cordon, refuses_cordoned, ..Observed::default() };
+    let mut observed = Observed { reassignments, uses_zookeeper, can_cordon, ..Observed::default() };
     for (name, topic) in &mut metadata.topics {
         observed.layout.partitions.extend(std::mem::take(&mut topic.partitions).into_iter().map(|it| Partition {
             topic: name.clone(),

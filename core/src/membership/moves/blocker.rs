@@ -58,7 +58,8 @@ impl Transfer {
         self.blocker(observed, |id, partition| {
             let (broker, is_new) = (observed.layout.brokers.get(&id)?, self.receivers().contains(&id));
             let is_cordoned = match self {
-                Transfer::Replicas { .. } => broker.is_cordoned() && (is_new || observed.refuses_cordoned),
+                // From 4.3.2 on, a controller also refuses a list that only keeps such a broker (KAFKA-20832).
+                Transfer::Replicas { .. } => broker.is_cordoned(),
                 Transfer::Directory { to, .. } => broker.cordoned.contains(to),
             };
             if observed.can_cordon && goal.drain.contains(&id) {

@@ -134,8 +134,6 @@ pub struct Observed {
     pub uses_zookeeper: bool,
     /// Whether the cluster supports `cordoned.log.dirs` (Kafka 4.3).
     pub can_cordon: bool,
-    /// Whether Kafka refuses a list of replicas that keeps a cordoned broker (Kafka 4.4).
-    pub refuses_cordoned: bool,
 }
 
 impl Observed {

@@ -52,7 +52,6 @@ fn the_settings_that_an_earlier_change_has_left_refuse_nothing() {
     let mut facts = Facts { values: world.values.clone(), ..facts(&World::new(6, MIB)) };
     facts.observed.layout.brokers.get_mut(&BrokerId(4)).expect("a broker").cordoned = vec!["/a".to_owned()];
     facts.observed.layout.partitions[0].replicas = ids(&[1, 2]);
-    facts.observed.refuses_cordoned = true;
     (world.goal, world.throttle) = (Goal { drain: ids(&[1]), ..Goal::default() }, 1000);
     assert_eq!(count(&world, &facts, ""), (0, 0));
     world.moving = Moving::default();

@@ -162,9 +162,7 @@ fn a_silent_broker_keeps_its_records_even_if_it_leaves() {
 fn a_cordon_of_the_operator_blocks_only_the_moves_that_need_its_broker() {
     let mut world = World::new(6, MIB);
     world.broker(2).cordoned = vec!["/a".to_owned()];
-    assert_eq!(world.clone().settle(Mode::Run), Round::Done, "Kafka 4.3 accepts a list that keeps the broker");
     world.set(broker(2), Key::Cordon, "*");
-    world.cluster.refuses_cordoned = true;
     assert_waits(world.settle(Mode::Run), "t-1 waits for its replica on broker 2: cordoned.log.dirs");
     assert_eq!(world.replicas().iter().filter(|it| it.contains(&BrokerId(4))).count(), 2);
 }
