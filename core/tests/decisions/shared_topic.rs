@@ -120,7 +120,7 @@ impl Log {
     /// The records of one change of a document.
     fn change(&mut self, tail: &mut Tail<Claims>, text: &str) {
         self.append(".now".to_owned(), String::new());
-        let (key, value) = tail.folded.next(ApplyDoc::PATH, &format!("{:036}", self.end), text);
+        let (key, value) = tail.folded.next(ApplyDoc::PATH, &format!("{:036}", self.end), text).expect("a version");
         self.append(key, value);
         self.read(tail);
         tail.folded.superseded().for_each(|key| self.append(key.to_owned(), String::new()));

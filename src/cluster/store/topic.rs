@@ -165,7 +165,12 @@ impl Topic {
             edit(&if expired { Document::default() } else { document(&claims, path, leaders.cluster()) })?;
         let Some(text) = text else { return Ok(answer) };
         let nonce = signed_nonce(&identity::nonce().map_err(StoreError::Failed)?, leaders.cluster());
-        let (key, value) = claims.next(path, &nonce, &text);
+        let Some((key, value)) = claims.next(path, &nonce, &text) else {
+            return Err(StoreError::Failed(format!(
+                "another program has written {path} with the highest possible version; delete the topic {TOPIC}, \
+                 which kafka-node creates again without its locks and unfinished work"
+            )));
+        };
         let (claims, _) = self.documents.append(&leaders, deadline, &key, &value).await?;
         if !claims.is_current(&key) {
             return Err(StoreError::Conflict);

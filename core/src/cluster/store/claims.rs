@@ -66,11 +66,12 @@ impl Claims {
         self.current.get(path).cloned().unwrap_or_default()
     }
 
-    /// The record that claims the next version of a document. `nonce` must be unique.
-    pub fn next(&self, path: &str, nonce: &str, text: &str) -> (String, String) {
+    /// The record that claims the next version of a document. `nonce` must be unique. `None` if a foreign record has
+    /// claimed the highest version.
+    pub fn next(&self, path: &str, nonce: &str, text: &str) -> Option<(String, String)> {
         let text = if text.is_empty() { NOTHING } else { text };
         let version = self.current.get(path).map_or(0, |current| current.version);
-        (format!("{path}/{}/{nonce}", version + 1), text.to_owned())
+        Some((format!("{path}/{}/{nonce}", version.checked_add(1)?), text.to_owned()))
     }
 
     /// Whether the claim with this key is the current version of its document.
@@ -106,12 +107,18 @@ mod tests {
         let claims = fold(&log);
         assert_eq!((claims.current("lock").text.as_str(), claims.current("roll").text.as_str()), ("A", "C"));
         assert_eq!(claims.superseded().collect::<Vec<_>>(), ["lock/1/b"]);
-        assert_eq!(claims.next("lock", "d", ""), ("lock/2/d".to_owned(), "null".to_owned()));
+        assert_eq!(claims.next("lock", "d", ""), Some(("lock/2/d".to_owned(), "null".to_owned())));
         log.extend([entry("lock/2/d", "null"), entry("lock/1/b", "")]);
         let claims = fold(&log);
         assert_eq!((claims.current("lock").version, claims.current("lock").text.as_str()), (2, ""));
         assert_eq!(claims.superseded().collect::<Vec<_>>(), ["lock/1/a"]);
         assert!(claims.is_current("lock/2/d") && !claims.is_current("lock/1/a"));
+    }
+
+    #[test]
+    fn the_highest_version_has_no_successor() {
+        let claims = fold(&[entry(&format!("lock/{}/a", u64::MAX), "A")]);
+        assert_eq!(claims.next("lock", "b", ""), None);
     }
 
     /// A simulated node that adds names to a document, step by step, while other nodes do the same.
@@ -165,7 +172,7 @@ mod tests {
                         writers[who].turns += 1;
                         let name = format!("{who}.{}", writers[who].turns);
                         let text = format!("{} {name}", claims.current("a").text);
-                        writers[who].claim = Some(claims.next("a", &name, &text));
+                        writers[who].claim = claims.next("a", &name, &text);
                     }
                     Step::Write(who, twice) => if let Some((key, value)) = &writers[who].claim {
                         (0..=usize::from(twice)).for_each(|_| log.push(entry(key, value)));
