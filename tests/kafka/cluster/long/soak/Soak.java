@@ -16,8 +16,8 @@ import org.apache.kafka.common.serialization.*;
  * What the soak needs beside Kafka's VerifiableProducer and VerifiableConsumer: transactions, a flood, and the
  * administrator. Kafka's TransactionalMessageCopier cannot log in, and ends with its input.
  *
- * Arguments: a file with the clients' properties, and the file for the transactions. It prints one line for each command
- * on stdin, which begins with "failed" after an error.
+ * Arguments: a file with the clients' properties, one with those of producers, and the file for the transactions. It
+ * prints one line for each command on stdin, which begins with "failed" after an error.
  */
 public class Soak {
     static final String TOPIC = "orders", SYNCED = "synced";
@@ -25,10 +25,10 @@ public class Soak {
     static final ClientQuotaEntity OWNER = new ClientQuotaEntity(Map.of("client-id", "runaway"));
     /** The operator's quota. The brake lowers it, and must bring it back. */
     static final Map<String, Double> QUOTA = Map.of("producer_byte_rate", 30e6);
-    /** Less than the request timeout. */
-    static final long WITHOUT_RETRY_MS = 4000;
+    /** Less than the producers' request timeout. */
+    static final long WITHOUT_RETRY_MS = 2500;
 
-    static final Properties properties = new Properties();
+    static final Properties properties = new Properties(), ofProducers = new Properties();
     static Admin admin;
     static Task transactions, flood;
     static int floods;
@@ -37,11 +37,12 @@ public class Soak {
 
     public static void main(String[] arguments) throws Exception {
         properties.load(new FileReader(arguments[0]));
+        ofProducers.load(new FileReader(arguments[1]));
         admin = Admin.create(properties);
         var commands = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = commands.readLine()) != null; ) {
             try {
-                System.out.println(obey(line.split(" "), arguments[1]));
+                System.out.println(obey(line.split(" "), arguments[2]));
             } catch (Exception error) {
                 error.printStackTrace();
                 System.out.println("failed: " + error.toString().replace('\n', ' '));
@@ -195,7 +196,7 @@ public class Soak {
     }
 
     static KafkaProducer<String, String> producer(Map<String, String> more) {
-        var own = (Properties) properties.clone();
+        var own = (Properties) ofProducers.clone();
         own.putAll(more);
         return new KafkaProducer<>(own, new StringSerializer(), new StringSerializer());
     }

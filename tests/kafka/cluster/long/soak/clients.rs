@@ -23,6 +23,9 @@ const PROPERTIES: &str = "enable.idempotence=true\nretries=2147483647\ndelivery.
     max.block.ms=3600000\nrequest.timeout.ms=5000\ndefault.api.timeout.ms=20000\nmetadata.max.age.ms=5000\n\
     socket.connection.setup.timeout.ms=3000\nsocket.connection.setup.timeout.max.ms=3000\n\
     isolation.level=read_committed\n";
+/// What `cert client --producer` writes. A request that outlasts the fencing of its broker can stall the producer
+/// (KAFKA-18905). These times do not suit the consumer and the administrator.
+const ADVICE_FOR_PRODUCERS: &str = "request.timeout.ms=3500\nsocket.connection.setup.timeout.ms=1200\n";
 const LOG4J: &str = "log4j.rootLogger=WARN,all\nlog4j.appender.all=org.apache.log4j.ConsoleAppender\n\
     log4j.appender.all.target=System.err\nlog4j.appender.all.layout=org.apache.log4j.PatternLayout\n\
     log4j.appender.all.layout.ConversionPattern=%d %m%n\n";
@@ -50,25 +53,27 @@ impl Clients {
         let port = if config.security.enabled { 9094 } else { 9092 };
         let servers = Vec::from_iter(config.nodes.iter().map(|node| format!("{}:{port}", node.address))).join(",");
         let login = fs::read_to_string(certs(&machines.bed).join("admin.properties")).unwrap_or_default();
-        let properties = directory.join("clients.properties");
-        fs::write(&properties, format!("{login}\nbootstrap.servers={servers}\n{PROPERTIES}")).expect("written");
+        let (of_others, of_producers) = (directory.join("clients.properties"), directory.join("producers.properties"));
+        let common = format!("{login}\nbootstrap.servers={servers}\n{PROPERTIES}");
+        fs::write(&of_others, &common).expect("written");
+        fs::write(&of_producers, common + ADVICE_FOR_PRODUCERS).expect("written");
         fs::write(directory.join("log4j.properties"), LOG4J).expect("written");
 
         let mut own = machines.network.client(&java(directory));
         own.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka/cluster/long/soak/Soak.java"));
-        own.arg(&properties).arg(directory.join("transactions.txt"));
+        own.arg(&of_others).arg(&of_producers).arg(directory.join("transactions.txt"));
         let own = JavaClients::spawn(own, directory.join("clients.log"));
         assert_eq!(own.ask("start"), "done");
-        let verifiable = |name, words: &str| {
+        let verifiable = |name, words: &str, properties: &Path| {
             let mut command = machines.network.client(&java(directory));
-            command.args(format!("org.apache.kafka.tools.{words}").split(' ')).arg(&properties);
+            command.args(format!("org.apache.kafka.tools.{words}").split(' ')).arg(properties);
             command.args(["--topic", TOPIC, "--bootstrap-server", &servers]);
             Verifiable::spawn(command, &directory.join(name))
         };
         Clients {
             own,
-            producer: verifiable("producer", PRODUCER),
-            consumer: verifiable("consumer", CONSUMER),
+            producer: verifiable("producer", PRODUCER, &of_producers),
+            consumer: verifiable("consumer", CONSUMER, &of_others),
             directory: directory.to_owned(),
             acknowledged: Vec::new(),
             last_by_partition: BTreeMap::new(),
