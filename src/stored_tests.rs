@@ -57,8 +57,8 @@ use crate::write_back::last_run;
 const NODE: &str = "kafkanode1";
 const MACHINE: &str = "0123456789abcdef0123456789abcdef";
 const CLUSTER_ID: &str = "cmVjb3JkZWQtY2x1c3Rlcg";
-/// The facts of a presence that only a release reads beside which no node runs.
-const RETIRED_FACTS: [&str; 3] = ["can_wait", "knows_actions", "log_dirs"];
+/// What a node has told about itself, in its presence or in its answer to `apply`, for a feature that is gone.
+const RETIRED_FACTS: [&str; 4] = ["can_wait", "knows_actions", "log_dirs", "needs_no_restart"];
 
 #[test]
 fn all_that_a_release_has_stored_opens_whole() {
@@ -363,7 +363,11 @@ impl Recording {
             LOCK => assert_whole(text, &parsed(&LockDoc::parse(bytes).unwrap().render())),
             ROLL => assert_whole(text, &parsed(&RollDoc::parse(bytes).unwrap().render())),
             UPGRADE => assert_whole(text, &parsed(&UpgradeDoc::parse(bytes).unwrap().render())),
-            APPLY => assert_whole(text, &parsed(&ApplyDoc::parse(bytes).unwrap().render())),
+            APPLY => {
+                let reports = stored.pointer_mut("/survey/reports").and_then(Value::as_array_mut);
+                reports.into_iter().flatten().for_each(remove_retired);
+                assert_whole(&stored.to_string(), &parsed(&ApplyDoc::parse(bytes).unwrap().render()));
+            }
             WATCHDOG => {
                 let (off, actions) = (watchdog::switch(bytes), watchdog::actions_off(bytes));
                 assert_whole(text, &json!({ "off": off, "actions": actions }));

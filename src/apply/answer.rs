@@ -35,7 +35,7 @@ use crate::workflow::setup::RootUnit;
 
 use super::planning::disks::note_on_new_directory;
 use super::report::{NodeReport, Restart};
-use super::{temporary, unchecked};
+use super::unchecked;
 
 /// The time limit for a port of another node, and for a program of the system. It allows for one lost packet.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -50,26 +50,20 @@ struct Local {
     files: Option<Config>,
     /// A new directory is on a disk that is not mounted.
     lacks_a_disk: bool,
-    /// How the running broker differs from the files.
-    of_broker: Vec<Difference>,
 }
 
 /// Compares the files with what runs. `loaded` is the configuration of the supervisor.
 pub async fn examine(loaded: &Config) -> NodeReport {
     let running = loaded.as_running(&loaded.origin.running);
-    temporary::refresh_record(&running).await;
     let own = loaded.clone();
     let local = spawn_blocking(move || examine_machine(&own)).await.unwrap_or_else(|error| {
         let mut report = NodeReport { node: loaded.this_node().name.to_string(), ..NodeReport::default() };
         let text = format!("cannot examine this node (a bug in kafka-node; report it): {error}");
         report.add_problem(NodeNotExamined.because(text));
-        Local { report, files: None, lacks_a_disk: false, of_broker: Vec::new() }
+        Local { report, files: None, lacks_a_disk: false }
     });
-    let Local { mut report, files, lacks_a_disk, of_broker } = local;
+    let Local { mut report, files, lacks_a_disk } = local;
     if let Some(config) = files {
-        if report.problems.is_empty() && !config.this_node().leaves {
-            temporary::examine(&mut report, &running, &config, &of_broker).await;
-        }
         let unit = RootUnit { running: &running, files: &config };
         (report.setup, ()) = tokio::join!(unit.list(None), try_ports(&mut report, &config));
         // The unit does not know the mount points of earlier starts.
@@ -86,7 +80,6 @@ fn examine_machine(loaded: &Config) -> Local {
     let config = load_in_phase(&loaded.origin.source());
     report.needs_reload = !config.as_ref().is_ok_and(|config| config.origin.has_same_content(&loaded.origin));
     let mut lacks_a_disk = false;
-    let mut of_broker = Vec::new();
     match &config {
         Ok(config) => {
             report.fingerprint.clone_from(&config.fingerprint);
@@ -97,13 +90,12 @@ fn examine_machine(loaded: &Config) -> Local {
             lacks_a_disk = examine_new_directories(&mut report, &old, config);
             examine_removed_directories(&mut report, &old, config, &running);
             examine_disks(&mut report, &old, config);
-            of_broker = examine_jvms(&mut report, loaded, config);
-            of_broker.retain(|difference| difference.role == Role::Kafka);
+            examine_jvms(&mut report, loaded, config);
             super::securing::node::examine(&mut report, config, &running);
         }
         Err(error) => report.add_problem(FilesInvalid.because(error.one_line())),
     }
-    Local { report, files: config.ok().map(|config| with_all_ports(&config)), lacks_a_disk, of_broker }
+    Local { report, files: config.ok().map(|config| with_all_ports(&config)), lacks_a_disk }
 }
 
 /// What runs, without a look at the files. Blocks.
@@ -198,13 +190,13 @@ fn examine_disks(report: &mut NodeReport, old: &Config, new: &Config) {
     }
 }
 
-/// Finds the restarts, and the reasons against them or against a reload. Returns the differences.
-fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config) -> Vec<Difference> {
+/// Finds the restarts, and the reasons against them or against a reload.
+fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config) {
     let plan = match plan_here(files.at_end_of_change()) {
         Ok(plan) => plan,
         Err(finding) => {
             report.add_problem(finding.objection());
-            return Vec::new();
+            return;
         }
     };
     let node = files.this_node();
@@ -224,14 +216,13 @@ fn examine_jvms(report: &mut NodeReport, loaded: &Config, files: &Config) -> Vec
 
     // Without its secrets every JVM would seem changed.
     if files.require_secrets().is_err() {
-        return Vec::new();
+        return;
     }
     let found = compare(&plan).map_err(|error| report.add_problem(NodeNotExamined.because(error))).unwrap_or_default();
     report.restarts = found.restarts().into_iter().map(|it| restart(it, &found.differences)).collect();
     for restart in &mut report.restarts {
         restart.reasons.splice(..0, change_of_release(&plan, restart.role));
     }
-    found.differences
 }
 
 /// The sentence for a JVM that would restart with another release of Kafka. Its command line hides that among paths.

@@ -33,7 +33,6 @@ use crate::workflow::worker::{self, Outcome};
 
 use super::contradiction;
 use super::document::{ApplyDoc, Change, EDITED, Survey};
-use super::first_broker::BrokerSeen;
 use super::irreversible;
 use super::securing::node as securing;
 use super::servers;
@@ -116,10 +115,6 @@ impl Site for RealSite<'_> {
         self.mover.perform(self.config, self.store, effect).await
     }
 
-    async fn broker(&mut self) -> Result<BrokerSeen, String> {
-        temporary::broker_seen(self.config)
-    }
-
     async fn order(&mut self, nodes: &[NodeName], first: Option<&str>, together: &Together) -> Batches {
         let view = read_snapshot(self.config, CLUSTER_TIMEOUT).await;
         let mut order: Vec<NodeName> = order(&view, nodes).into_iter().map(|(node, _)| node).collect();
@@ -194,17 +189,6 @@ impl Site for RealSite<'_> {
                 }
                 outcome.reloads = true;
                 return Ok(Round::Continues);
-            }
-            Action::Adjust => {
-                let (round, line) = temporary::adjust(config).await?;
-                outcome.lines.extend(line);
-                return Ok(round);
-            }
-            // The broker has its settings, so a failure here is no reason to stop the change.
-            Action::RecordSettings => {
-                let error = files(config).and_then(temporary::record_as_ready).err();
-                outcome.lines.extend(error.map(|it| format!("apply: cannot save the settings of kafka: {it}")));
-                None
             }
             // If one stays, kafka-node deletes it when another broker starts with this id.
             Action::RemoveTemporary => {

@@ -20,7 +20,6 @@ use crate::machine::host::{self, HostRoot};
 use crate::model::Role;
 use crate::plan::diff::Difference;
 use crate::plan::dynamic::UpdateMode;
-use crate::plan::temporary::is_listed;
 use crate::plan::{self, Plan};
 use crate::report::ask;
 
@@ -136,7 +135,6 @@ pub(super) fn restart_needed(config: &Config) -> Option<String> {
     let dynamic_count = found.iter().filter(|it| it.mode != UpdateMode::Restart).count();
     let count = if found.len() == 1 { "1 change".to_owned() } else { format!("{} changes", found.len()) };
     let dynamic = match dynamic_count {
-        _ if found.iter().all(may_be_temporary) => " (apply may need no restart)".to_owned(),
         0 => String::new(),
         _ if dynamic_count == found.len() => " (kafka-configs can apply the same without a restart)".to_owned(),
         some => format!(" (kafka-configs can apply {some} of them without a restart)"),
@@ -175,18 +173,9 @@ fn supervisor_environment(config: &Config) -> Vec<(String, String)> {
     variables.filter_map(|it| it.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
-fn may_be_temporary(difference: &Difference) -> bool {
-    difference.role == Role::Kafka && is_listed(&difference.what)
-}
-
 /// Groups the differences by what is needed to apply them.
 fn describe(found: &[Difference]) -> String {
-    let (listed, found): (Vec<&Difference>, Vec<&Difference>) = found.iter().partition(|it| may_be_temporary(it));
     let mut text = String::new();
-    if !listed.is_empty() {
-        text += "kafka-node apply changes these without a restart where it can; to see whether: kafka-node apply --dry-run\n";
-        text.extend(listed.iter().map(|it| format!("  {} {it}\n", it.role)));
-    }
     let groups = [
         (
             UpdateMode::Restart,

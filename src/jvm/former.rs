@@ -91,14 +91,6 @@ impl Record {
         self.take_earlier().filter(is_way_back).unwrap_or(Record { probation_ends: None, ..self })
     }
 
-    /// The record after the JVM of `role` has got the settings of `plan` while it runs. Blocks.
-    pub(crate) fn followed_by(self, plan: &Plan, role: Role) -> Record {
-        if self.texts == plan.config.origin.texts() {
-            return self;
-        }
-        Record::of(plan).on_probation(&mut self.or_earlier(plan, role))
-    }
-
     fn take_earlier(&mut self) -> Option<Record> {
         self.earlier
             .take()

@@ -14,12 +14,12 @@ use crate::machine::atomic_write::{Durability, remove_whole, write_whole};
 use crate::machine::capped;
 use crate::model::settings::{Levels, Settings};
 use crate::model::{Role, RunId};
-use crate::plan::temporary::{self, Note, Targets};
+use crate::plan::temporary::Note;
 
 use super::files::PLAIN_MODE;
 use super::{RunFile, alive};
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     run: u64,
     settings: Settings,
@@ -31,7 +31,7 @@ pub fn file(state_dir: &Path) -> PathBuf {
 }
 
 /// Blocks.
-pub fn broker_run(state_dir: &Path) -> Option<RunId> {
+fn broker_run(state_dir: &Path) -> Option<RunId> {
     let runs = RunFile::read(state_dir).unwrap_or_default().runs;
     runs.iter().rfind(|record| record.role == Role::Kafka && alive(state_dir, record)).map(|record| record.run)
 }
@@ -40,7 +40,7 @@ pub(crate) fn of_any_run(state_dir: &Path) -> Option<Record> {
     serde_json::from_slice(&capped::read(file(state_dir), capped::LONG).ok()?).ok()
 }
 
-/// `None` unless `apply` has begun to store settings for the broker that runs now. Blocks.
+/// `None` unless `apply` has stored settings for the broker that runs now. Blocks.
 pub fn read(state_dir: &Path) -> Option<Settings> {
     let record = of_any_run(state_dir)?;
     (broker_run(state_dir) == Some(RunId(record.run))).then_some(record.settings)
@@ -51,10 +51,14 @@ pub fn note(state_dir: &Path) -> Note {
     of_any_run(state_dir).map(|record| record.note).unwrap_or_default()
 }
 
-/// Records what the broker of `run` has reported, and the `targets` that it may get next. Blocks.
-pub fn write(state_dir: &Path, run: RunId, levels: &Levels, targets: &Targets) -> Result<(), String> {
+/// Lets the record follow what the broker has reported. Blocks.
+pub fn update(state_dir: &Path, levels: &Levels) -> Result<(), String> {
+    let Some(former) = of_any_run(state_dir) else { return Ok(()) };
     let settings = Settings::from_iter(levels.temporary.iter().map(|(key, value)| (key.clone(), value.to_string())));
-    let record = Record { run: run.0, settings, note: temporary::note(levels, targets) };
+    let record = Record { run: former.run, settings, note: levels.temporary.clone().into_iter().collect() };
+    if record == former {
+        return Ok(());
+    }
     let text = serde_json::to_vec(&record).unwrap_or_default();
     let path = file(state_dir);
     write_whole(&path, &text, PLAIN_MODE, Durability::PowerCut)
@@ -75,7 +79,9 @@ mod tests {
     fn only_the_note_outlasts_its_run() {
         let directory = tempfile::tempdir().unwrap();
         let state_dir = directory.path();
-        write(state_dir, RunId(1), &Levels::default(), &Targets::from([("num.io.threads", Some(9))])).unwrap();
+        std::fs::write(file(state_dir), r#"{"run":1,"settings":{},"note":[["max.connections",70]]}"#).unwrap();
+        update(state_dir, &Levels { temporary: [("num.io.threads".to_owned(), 9)].into(), ..Levels::default() })
+            .unwrap();
         assert_eq!(read(state_dir), None);
         assert_eq!(note(state_dir), Note::from([("num.io.threads".to_owned(), 9)]));
         remove(state_dir).unwrap();

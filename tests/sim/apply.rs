@@ -33,9 +33,8 @@ use std::time::Duration;
 
 use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::apply::planning::plan;
-use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::apply::stage::{Adjusts, Stage};
 use kafka_node_core::apply::tasks::{Action, Task, of_duty};
-use kafka_node_core::cluster::documents::roll::RollState;
 use kafka_node_core::membership::moves::{Effect, decide};
 use kafka_node_core::membership::placement::Job;
 use kafka_node_core::membership::voters::step::next_request;
@@ -150,26 +149,10 @@ fn a_change_waits_after_its_first_node_whatever_fails() {
 }
 
 #[test]
-fn settings_without_a_restart_reach_all_brokers_whatever_fails() {
-    let has_adjusted = |seed: &u64| {
-        let mut world = World::new(*seed, REAL);
-        world.adjusts = true;
-        match Schedule::new(world).run(None) {
-            Ok(counts) => counts.contains_key("adjustment"),
-            Err(Broken { invariant, seen }) => panic!("seed {seed} broke `{invariant}`\n{seen}"),
-        }
-    };
-    let number = scaled(300).max(30);
-    assert!((0..number).filter(has_adjusted).count() as u64 > number / 10);
-}
-
-#[test]
-fn a_setting_without_a_restart_that_kills_the_first_broker_within_a_minute_reaches_no_second_one() {
-    let apply = |seconds| Schedule::new(World::new(0, REAL)).apply_deadly_value(seconds).unwrap();
-    for seconds in [1, 30, 59] {
-        assert!(matches!(apply(seconds), (1, RollState::Stopped { .. })), "{seconds} s: {:?}", apply(seconds));
+fn a_change_that_was_planned_without_restarts_is_completed_by_the_next_apply() {
+    for adjusts in [Adjusts::First, Adjusts::Others] {
+        Schedule::new(World::new(0, REAL)).continue_without_restarts(adjusts).unwrap();
     }
-    assert!(matches!(apply(90), (3.., RollState::Done)), "{:?}", apply(90));
 }
 
 #[test]

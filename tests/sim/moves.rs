@@ -10,7 +10,6 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use kafka_node_core::apply::document::{ApplyDoc, BEAT, Change, Survey};
-use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::apply::stage::Stage;
 use kafka_node_core::apply::tasks::{Action, of_duty};
@@ -115,10 +114,6 @@ impl Site for &World {
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String> {
         self.cluster.borrow_mut().perform(effect);
         Ok(())
-    }
-
-    async fn broker(&mut self) -> Result<BrokerSeen, String> {
-        panic!("no setting changes")
     }
 
     async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {

@@ -47,9 +47,7 @@ pub fn of(action: &Action, own: &Config) -> Option<String> {
         | Action::ChooseLogins(..)
         | Action::ProveLogins
         | Action::Reload
-        | Action::Adjust
         | Action::RemoveTemporary
-        | Action::RecordSettings
         | Action::RestartServers(_) => return None,
     };
     Some(format!("this node's configuration does not say that {what}; run kafka-node apply abort"))

@@ -25,7 +25,6 @@ use crate::model::{
 use crate::report::progress::{State, WorkProgress};
 use crate::workflow::{LongWork, Question};
 
-use super::first_broker::Watched;
 use super::securing::stages::way_back;
 use super::stage::{Stage, named};
 
@@ -122,6 +121,13 @@ pub struct Parts {
     pub repeated: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watched: Option<Watched>,
+}
+
+/// The run of the first broker with temporary settings. Only kafka-node 0.8.0 judges it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Watched {
+    run: String,
+    was_in_sync: bool,
 }
 
 /// What a node does next.

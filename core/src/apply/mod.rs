@@ -8,7 +8,6 @@ pub mod cluster_facts;
 pub mod contradiction;
 pub mod conversation;
 pub mod document;
-pub mod first_broker;
 pub mod forgotten;
 pub mod irreversible;
 pub mod overridden;

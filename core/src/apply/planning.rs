@@ -131,8 +131,7 @@ pub fn plan(config: &Config, request: &Request, known: &Known) -> Result<Planned
     }
 
     let planned = Planned::default();
-    let pauses = request.pause_after_first;
-    let mut planner = Planner { config, known, planned, objections, emptied: Vec::new(), pauses };
+    let mut planner = Planner { config, known, planned, objections, emptied: Vec::new() };
     planner.pass_on_notes();
     planner.planned.irreversible =
         irreversible::sentences(config, &known.reports, &known.seen, known.layout.as_ref().ok());
@@ -174,8 +173,6 @@ struct Planner<'a> {
     objections: Vec<Objection>,
     /// The brokers that the operator has emptied.
     emptied: Vec<BrokerId>,
-    /// The change will wait for a person after its first restart.
-    pauses: bool,
 }
 
 /// Why a controller loses its vote. That decides when. It loses it only if the files ask for that: a controller that is

@@ -49,8 +49,6 @@ pub struct NodeReport {
     pub logins: Option<LoginsReport>,
     /// The JVMs that differ from the files, also one whose role is gone.
     pub restarts: Vec<Restart>,
-    /// The broker is among the `restarts`, but can take all its differences while it runs.
-    pub needs_no_restart: bool,
     /// The properties that decide what the broker deletes: those with which it runs, or was last ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<BTreeMap<String, String>>,

@@ -19,7 +19,7 @@ pub enum Stage {
     Reload {
         nodes: Vec<String>,
         servers: Option<Vec<String>>,
-        /// If set, it is their brokers that get the settings of the files, without a restart (`plan::temporary`).
+        /// Only in a plan of kafka-node 0.8.0: their brokers get temporary settings (`plan::temporary`).
         #[serde(default, skip_serializing_if = "Option::is_none")]
         adjusts: Option<Adjusts>,
     },
@@ -84,7 +84,7 @@ pub enum Stage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Adjusts {
-    /// One broker, which is then watched (`first_broker`).
+    /// One broker, which is then watched.
     First,
     Others,
 }

@@ -15,7 +15,7 @@ use crate::model::{BrokerId, Role};
 use crate::workflow::Round;
 
 use super::document::{Change, Duty, OUTDATED};
-use super::stage::{Adjusts, Stage};
+use super::stage::Stage;
 
 /// The next task begins only if this one is done; otherwise the round ends, and the next round has the whole list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,10 +41,8 @@ pub enum Task {
     OrderRoll,
     /// Gives the change the state of its rolling restart.
     FollowRoll,
-    /// Goes on only while this node's broker is healthy. Stops the change if it has failed with the new settings.
-    JudgeBroker,
-    /// Goes on once that broker has been healthy for long enough.
-    WatchBroker,
+    /// Stops the change for this reason, so that the next `apply` replaces it.
+    Outdate(String),
     /// Records that no replica moves any more.
     Rest,
     /// Records that this node has done its own part.
@@ -89,12 +87,8 @@ pub enum Action {
     ProveLogins,
     /// Lets the supervisor reload. Its next child finds that nothing differs.
     Reload,
-    /// Stores the temporary settings with which the broker follows the supervisor's configuration.
-    Adjust,
-    /// Tries to delete them, because the broker will not start again.
+    /// Tries to delete the broker's temporary settings, because it will not start again.
     RemoveTemporary,
-    /// Makes the settings with which the broker runs those to which a later start goes back.
-    RecordSettings,
     RestartServers(Vec<String>),
     StopMember(Role),
     AwaitEmpty(BrokerId),
@@ -218,19 +212,11 @@ fn own_part(stage: &Stage) -> Vec<Task> {
             Some(Action::MarkLeft),
             Some(Action::Stop),
         ],
-        // The settings may kill the broker, so no other node should be about to go down.
-        Stage::Reload { adjusts: Some(Adjusts::First), .. } => {
-            return vec![
-                Task::JudgeBroker,
-                Task::Do(Action::AwaitNoLock),
-                Task::Require(Action::Adjust),
-                Task::WatchBroker,
-                Task::Do(Action::RecordSettings),
-                Task::FinishPart,
-            ];
-        }
-        Stage::Reload { adjusts: Some(Adjusts::Others), .. } => {
-            return vec![Task::Require(Action::Adjust), Task::Do(Action::RecordSettings), Task::FinishPart];
+        // The operator has agreed to no restart, and without one the change would not be done.
+        Stage::Reload { adjusts: Some(_), .. } => {
+            return vec![Task::Outdate(format!(
+                "{OUTDATED}: this release of kafka-node restarts a broker for each setting"
+            ))];
         }
         Stage::Secure { phase, .. } => {
             return vec![Task::Require(Action::ChoosePhase(*phase)), Task::Do(Action::Reload), Task::FinishPart];

@@ -3,8 +3,6 @@
 //!
 //! Effects: through `Documents` and the `Site`.
 
-use std::time::Duration;
-
 use crate::apply::report::NodeReport;
 use crate::cluster::documents::roll::{RollDoc, RollState};
 use crate::cluster::safety::batches::{Batches, Together};
@@ -15,7 +13,6 @@ use crate::workflow::worker::{Outcome, Turn, Worker};
 use crate::workflow::{Documents, Round};
 
 use super::document::{ApplyDoc, BEAT, Change, Duty, ROLL_REASON, Survey};
-use super::first_broker::{self, BrokerSeen, LONGEST_WATCH, Verdict};
 use super::stage::Stage;
 use super::tasks::{Action, Task};
 
@@ -33,8 +30,6 @@ pub trait Site {
         scope: Scope,
     ) -> Result<Decision, String>;
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String>;
-    /// This node's broker.
-    async fn broker(&mut self) -> Result<BrokerSeen, String>;
     /// The `nodes` in the turns of a rolling restart.
     async fn order(&mut self, nodes: &[NodeName], first: Option<&str>, together: &Together) -> Batches;
     async fn act(
@@ -67,10 +62,6 @@ pub struct ApplyWorker<'a, D, S> {
     hurries: bool,
     /// For the next rolling restart.
     turns: Batches,
-    /// For how long the first broker is watched.
-    watch_lasts: Duration,
-    /// The stage in which this process has seen that broker healthy with its settings, and since when.
-    healthy: Option<(String, Moment)>,
 }
 
 #[derive(Clone, Copy)]
@@ -85,10 +76,6 @@ enum Next {
     Task,
     /// The task is not done, so the next round begins with the whole list again.
     Round {
-        waits_for: Option<String>,
-    },
-    /// The same for an own part that this process has to continue.
-    Look {
         waits_for: Option<String>,
     },
     /// The task has changed a document, which gives this node another duty.
@@ -139,7 +126,6 @@ impl<D: Documents, S: Site> Worker for ApplyWorker<'_, D, S> {
             match self.execute(&task, change, roll, outcome).await? {
                 Next::Task => {}
                 Next::Round { waits_for } => return self.end_unfinished(change, &duty, waits_for).await,
-                Next::Look { waits_for } => return Ok(Turn::Repeats(waits_for)),
                 Next::Duty => break,
             }
         }
@@ -160,8 +146,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             stage_of_moving: None,
             timing: RoundTiming::default(),
             hurries: false,
-            watch_lasts: LONGEST_WATCH,
-            healthy: None,
             turns: Batches::default(),
         }
     }
@@ -250,8 +234,7 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             }
             // After a new order the moves have to halt again.
             Task::Rest => self.save(change, |stored| stored.rests = stored.flow.state == change.flow.state).await?,
-            Task::JudgeBroker => return self.judge_broker(change).await,
-            Task::WatchBroker => return Ok(self.watch_broker(change)),
+            Task::Outdate(reason) => return self.stop(change, ObjectionCode::PlanOutdated, reason).await,
             Task::FinishPart => self.finish_part(change).await?,
             Task::Complete => {
                 let documents = self.documents;
@@ -278,34 +261,6 @@ impl<'a, D: Documents, S: Site> ApplyWorker<'a, D, S> {
             true
         };
         edit(self.documents, change, stop).await.map(|()| Next::Duty)
-    }
-
-    async fn judge_broker(&mut self, change: &Change) -> Result<Next, String> {
-        let seen = self.site.broker().await?;
-        self.watch_lasts = seen.settle.min(LONGEST_WATCH);
-        let verdict = first_broker::judge(change.parts.watched.as_ref(), &seen);
-        if verdict != Verdict::Healthy {
-            self.healthy = None;
-        }
-        match verdict {
-            Verdict::Healthy => Ok(Next::Task),
-            Verdict::Begins(watched) => {
-                let begin = |stored: &mut Change| {
-                    stored.parts.watched = Some(watched.clone());
-                    true
-                };
-                edit(self.documents, change, begin).await.map(|()| Next::Duty)
-            }
-            Verdict::Waits(reason) => Ok(Next::Look { waits_for: Some(reason.to_owned()) }),
-            Verdict::Failed(reason) => self.stop(change, ObjectionCode::StepFailed, &reason).await,
-        }
-    }
-
-    fn watch_broker(&mut self, change: &Change) -> Next {
-        let now = self.documents.now();
-        self.healthy.take_if(|(stage, _)| *stage != change.flow.roll_id());
-        let (_, since) = self.healthy.get_or_insert_with(|| (change.flow.roll_id(), now));
-        if now.since(*since) >= self.watch_lasts { Next::Task } else { Next::Look { waits_for: None } }
     }
 
     async fn begin_roll(&self, change: &Change, jvms: &[(String, Vec<Role>)]) -> Result<(), String> {

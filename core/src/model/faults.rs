@@ -20,8 +20,6 @@ pub enum KafkaFault {
     /// KAFKA-17492. A newer broker that registers with such a controller leaves out each feature that can be off. No
     /// controller raises those features until the broker has registered again.
     MissesFeatures,
-    /// KAFKA-19427. A broker allocates a whole `message.max.bytes` for each partition of the offsets that it leads.
-    AllocatesWholeMessages,
     /// KAFKA-21629. A log recovery takes any I/O error for corruption, and empties the segment. A producer snapshot that
     /// does not fit on the disk is enough.
     EmptiesSegments,
@@ -46,7 +44,6 @@ impl KafkaFault {
             KafkaFault::PausesCleaning => &[(ALWAYS, &[4, 2])],
             KafkaFault::MisplacesCopies => &[(&[3, 7], &[3, 7, 1])],
             KafkaFault::MissesFeatures => &[(ALWAYS, &[3, 9])],
-            KafkaFault::AllocatesWholeMessages => &[(&[4, 0], &[4, 0, 1])],
             KafkaFault::EmptiesSegments => &[(&[4, 0], &[4, 2, 3]), (&[4, 3], &[4, 3, 3]), (&[4, 4], &[4, 4, 1])],
             KafkaFault::DeletesTieredRecords => {
                 &[(&[3, 6], &[4, 0, 3]), (&[4, 1], &[4, 1, 3]), (&[4, 2], &[4, 2, 3]), (&[4, 3], &[4, 3, 2])]

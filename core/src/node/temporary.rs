@@ -1,7 +1,8 @@
-//! When the node deletes the temporary settings of its broker's earlier runs (`plan::temporary`).
+//! When the node deletes the temporary settings of its broker (`plan::temporary`).
 //!
 //! It looks once at each run, whatever its own files say: `state_dir` may be new, and Kafka can bring a deleted setting
 //! back ([`crate::model::KafkaFault::RevivesSettings`]). No switch stops it, because it completes an operator's `apply`.
+//! While the present run has such settings, it keeps looking for a default of the cluster that they would hide.
 
 use std::time::Duration;
 
@@ -15,12 +16,16 @@ use super::wiring::Node;
 /// The pause after a failure doubles from the first to the last. kafka-node may never be able to log in.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LAST_PAUSE: Duration = Duration::from_secs(600);
+/// The longest time for which a temporary setting hides a new default. Each look is a child process.
+const WHILE_NEEDED: Duration = Duration::from_secs(20);
 
 /// The result of a look.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Removal {
     /// With the keys that were deleted.
     Done(Vec<String>),
+    /// The same, but the broker needs further ones until its next start.
+    Partial(Vec<String>),
     /// The settings of the broker are unknown.
     Unread(String),
     Failed(String),
@@ -49,11 +54,18 @@ impl Leftovers {
     }
 
     pub(super) fn note(&mut self, removal: Removal) -> Option<Output> {
+        let deleted = |keys: Vec<String>| {
+            let text = format!("deleted the broker's temporary settings: {}", keys.join(", "));
+            (!keys.is_empty()).then_some(Output::Log(Priority::Info, text))
+        };
         match removal {
             Removal::Done(keys) => {
                 self.next_look = None;
-                let text = format!("deleted the temporary settings of the broker's earlier run: {}", keys.join(", "));
-                (!keys.is_empty()).then_some(Output::Log(Priority::Info, text))
+                deleted(keys)
+            }
+            Removal::Partial(keys) => {
+                self.pause = WHILE_NEEDED;
+                deleted(keys)
             }
             Removal::Unread(error) => {
                 Some(Output::Log(Priority::Debug, format!("cannot look for temporary settings: {error}")))
@@ -87,5 +99,18 @@ mod tests {
         assert!(leftovers.note(Removal::Done(Vec::new())).is_none());
         assert_eq!(looks(&mut leftovers, 1, 20..2000), [0; 0]);
         assert_eq!(looks(&mut leftovers, 2, 2000..2003), [2000, 2002]);
+    }
+
+    #[test]
+    fn a_run_that_needs_temporary_settings_is_examined_at_a_steady_pace() {
+        let mut leftovers = Leftovers::default();
+        let mut looks = Vec::new();
+        for second in 0..70 {
+            if leftovers.begins_look(Moment::ZERO + Duration::from_secs(second), RunId(1)) {
+                looks.push(second);
+                leftovers.note(Removal::Partial(Vec::new()));
+            }
+        }
+        assert_eq!(looks, [0, 2, 22, 42, 62]);
     }
 }

@@ -1,8 +1,7 @@
 //! Lists the broker properties that can change without a restart, from the "Update Mode" column of Kafka 2.6's
 //! documentation. Later releases can change these too, and some more. `diff` marks each difference with its mode.
 //!
-//! Absent on purpose: which of them `kafka-node apply` changes that way (`temporary`); and stored values, which take
-//! precedence over the file (`apply::overrides`).
+//! Absent on purpose: stored values, which take precedence over the file (`apply::overrides`).
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UpdateMode {

@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use kafka_node_core::apply::document::ApplyDoc;
 use kafka_node_core::apply::planning::Request;
-use kafka_node_core::apply::stage::Stage;
+use kafka_node_core::apply::stage::{Adjusts, Stage};
 use kafka_node_core::apply::worker::ApplyWorker;
 use kafka_node_core::cluster::documents::roll::{RollDoc, RollState};
-use kafka_node_core::cluster::documents::workflow::OperatorOrder;
+use kafka_node_core::cluster::documents::workflow::{OperatorOrder, Workflow};
 use kafka_node_core::membership::placement::{Goal, Job};
 use kafka_node_core::model::WorkTask;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
@@ -106,24 +106,33 @@ impl Schedule {
         Ok(change.expect("a new change").flow.pause_after_first)
     }
 
-    /// Applies a value without a restart that crashes a broker after `seconds`, while automation repeats the command.
-    /// Returns how many brokers have got it, and the state of the change.
-    pub fn apply_deadly_value(mut self, seconds: u64) -> Result<(u64, RollState), Broken> {
+    /// The nodes meet a plan of kafka-node 0.8.0 with temporary settings, and automation then runs `apply --yes`.
+    pub fn continue_without_restarts(mut self, adjusts: Adjusts) -> Result<(), Broken> {
         self.world.borrow_mut().calm_down();
         while self.finish(Kind::Command, None)? != Ok(true) {
             self.tick()?;
         }
         let mut world = self.world.borrow_mut();
-        world.adjusts = true;
-        world.crashes_after = Some(seconds);
         world.edit("second edit", |files| files.value = Value::Good(2));
+        let fingerprint = world.config.fingerprint.clone();
+        let change = world.doc.change.as_mut().expect("a change");
+        let stage = Stage::Reload { nodes: change.workers[..1].to_vec(), servers: None, adjusts: Some(adjusts) };
+        change.flow = Workflow::new(vec![stage]);
+        change.flow.start("earlier", "root", "");
+        change.fingerprint = fingerprint;
         drop(world);
-        for _ in 0..6 {
-            assert!(self.finish(Kind::Automation, None)?.is_ok());
-            (0..50).try_for_each(|_| self.tick())?;
+        (0..50).try_for_each(|_| self.tick())?;
+        let state = self.world.borrow().doc.flow().expect("a change").state.clone();
+        assert!(state.is_outdated() && state.to_string().contains("restarts a broker"), "{state}");
+
+        assert!(self.finish(Kind::Automation, None)?.is_ok());
+        while self.finish(Kind::Automation, None)? != Ok(true) {
+            self.tick()?;
         }
         let world = self.world.borrow();
-        Ok((world.counts["adjustment"], world.doc.flow().expect("a change").state.clone()))
+        assert_eq!(world.doc.flow().expect("a change").state, RollState::Done);
+        assert!(world.report(0).restarts.is_empty());
+        Ok(())
     }
 
     /// Runs one command on the first node to its end.

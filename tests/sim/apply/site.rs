@@ -5,7 +5,6 @@ use std::time::Duration;
 use kafka_node_core::apply::begin::Planner;
 use kafka_node_core::apply::cluster_facts::ClusterFacts;
 use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED, Survey};
-use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::planning::{self, Known, Planned};
 use kafka_node_core::apply::report::NodeReport;
 use kafka_node_core::apply::stage::Stage;
@@ -70,19 +69,6 @@ impl Site for Link {
         if is_optional { Ok(()) } else { done }
     }
 
-    async fn broker(&mut self) -> Result<BrokerSeen, String> {
-        self.step().await;
-        let world = self.world.borrow();
-        let machine = &world.machines[self.node];
-        Ok(BrokerSeen {
-            ready_run: Some(format!("{}.{}", machine.boots, machine.crashes)),
-            is_in_sync: true,
-            has_restarted: machine.crashes > 0,
-            has_former_settings: false,
-            settle: Duration::from_secs(60),
-        })
-    }
-
     async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {
         self.step().await;
         Batches::one_at_a_time(nodes)
@@ -123,13 +109,8 @@ impl Site for Link {
                 world.machines[node].loaded = world.files.clone();
                 if outcome.reloads { Round::Continues } else { Round::Done }
             }),
-            Action::Adjust => self.effect(|world| Ok(world.adjust(node))).await,
-            // The model has no record of the former settings.
-            Action::RecordSettings => local(&mut |_| Round::Done),
-            Action::RemoveTemporary => local(&mut |world| {
-                world.machines[node].temporary = None;
-                Round::Done
-            }),
+            // The model has no stored settings.
+            Action::RemoveTemporary => local(&mut |_| Round::Done),
             Action::StopMember(_) => local(&mut |world| {
                 world.check_stop(node, 0);
                 world.cluster.nodes[node].has_controller = false;

@@ -20,8 +20,8 @@ use kafka_node_core::model::{BrokerId, NodeName, Rng, Role, RollTask, StepResult
 use kafka_node_core::plan::log_dirs::{Removed, for_start};
 use kafka_node_core::supervisor::Change;
 use kafka_node_core::upgrade::stages::document::UpgradeDoc;
+use kafka_node_core::workflow::LongWork;
 use kafka_node_core::workflow::setup::NodeSetup;
-use kafka_node_core::workflow::{LongWork, Round};
 
 use crate::broker_id;
 use crate::invariants::{Broken, hold};
@@ -71,23 +71,12 @@ pub struct Machine {
     boots_at: u64,
     /// The value with which its broker was last ready. It runs with that, unless it has failed.
     last_ready: Option<Value>,
-    /// The value that its broker has got without a restart, and when.
-    pub temporary: Option<(Value, u64)>,
-    /// Of its broker, since the boot.
-    pub crashes: u32,
     /// Its supervisor has seen a replica on its broker.
     pub had_replicas: bool,
     /// Counts the starts of its supervisor. A child process does not outlive the machine.
     pub boots: u32,
     /// Its firewall keeps the new machines from the cluster.
     pub is_closed: bool,
-}
-
-impl Machine {
-    /// The value with which its broker runs.
-    fn value(&self) -> Option<Value> {
-        self.temporary.map(|(value, _)| value).or(self.last_ready)
-    }
 }
 
 pub struct World {
@@ -97,10 +86,6 @@ pub struct World {
     pub last_fault: u64,
     /// Each `apply` has `--pause-after-first`.
     pub pauses: bool,
-    /// A broker can take a good value without a restart.
-    pub adjusts: bool,
-    /// It then crashes after so many seconds.
-    pub crashes_after: Option<u64>,
     /// The changes whose first node is done, and whether an operator has resumed them since.
     pub looked_at: BTreeMap<String, bool>,
     pub cluster: Cluster,
@@ -166,8 +151,6 @@ impl World {
                 is_forgotten: false,
                 boots_at: 0,
                 last_ready: (kafka && node < old).then_some(before.value),
-                temporary: None,
-                crashes: 0,
                 had_replicas: false,
                 boots: 0,
                 is_closed: false,
@@ -192,8 +175,6 @@ impl World {
             now: 0,
             last_fault: FAULTS,
             pauses: false,
-            adjusts: false,
-            crashes_after: None,
             looked_at: BTreeMap::new(),
             voters: cluster.voters.clone(),
             cluster,
@@ -229,7 +210,6 @@ impl World {
         self.now += 1;
         self.add_faults();
         (0..self.machines.len()).for_each(|node| self.boot(node));
-        (0..self.machines.len()).for_each(|node| self.crash_of_temporary_value(node));
         if self.cluster.is_available() {
             self.cluster.tick(&mut self.rng);
             if self.fault(10) {
@@ -349,28 +329,7 @@ impl World {
     pub fn switch_off(&mut self, node: usize, seconds: u64) {
         let machine = &mut self.machines[node];
         (machine.boots_at, machine.boots) = (self.now + seconds, machine.boots + 1);
-        machine.temporary = None;
-        machine.crashes = 0;
         self.cluster.nodes[node].is_up = false;
-    }
-
-    pub fn adjust(&mut self, node: usize) -> Round {
-        let machine = &mut self.machines[node];
-        if machine.value() != Some(machine.loaded.value) {
-            machine.temporary = Some((machine.loaded.value, self.now));
-            self.note("adjustment", |_| name(node).to_string());
-        }
-        Round::Done
-    }
-
-    /// The broker is ready again before any worker looks, and survives with the same value from its file.
-    fn crash_of_temporary_value(&mut self, node: usize) {
-        let machine = &mut self.machines[node];
-        let is_due = |(_, since): &mut (Value, u64)| self.crashes_after.is_some_and(|after| self.now >= *since + after);
-        if machine.temporary.take_if(is_due).is_some() {
-            machine.crashes += 1;
-            self.start_broker(node);
-        }
     }
 
     fn boot(&mut self, node: usize) {
@@ -453,7 +412,7 @@ impl World {
     pub fn report(&self, node: usize) -> NodeReport {
         let (machine, servers) = (&self.machines[node], &self.cluster.nodes[node]);
         let is_removed = servers.directories.contains(&SECOND) && !self.files.has_second_directory;
-        let is_outdated = machine.value().is_some_and(|value| value != self.files.value);
+        let is_outdated = machine.last_ready.is_some_and(|value| value != self.files.value);
         let restart = (is_outdated || is_removed).then(|| Restart {
             role: Role::Kafka,
             reasons: Vec::new(),
@@ -480,7 +439,6 @@ impl World {
             runs: controller.then_some(Role::Controller).into_iter().chain(kafka.then_some(Role::Kafka)).collect(),
             kafka: "4.4.0".to_owned(),
             restarts: restart.into_iter().collect(),
-            needs_no_restart: self.adjusts && is_outdated && !is_removed && !self.files.are_wrong(),
             removed_directories: is_removed.then(|| SECOND.to_owned()).into_iter().collect(),
             setup: NodeSetup {
                 steps: Vec::from_iter(machine.is_closed.then(|| "open".to_owned())),

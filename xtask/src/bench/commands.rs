@@ -42,9 +42,7 @@ enum Part {
     Roll,
     /// roll restart and apply with --together 2; only with --racks
     Together,
-    /// apply of a setting that Kafka can change while it runs
-    Settings,
-    /// apply of a setting that needs a restart
+    /// apply of a setting
     Restart,
     /// roll reload, verify, backup and the switches
     Short,
@@ -91,10 +89,6 @@ fn measure(site: &mut Site, part: Part) -> Result<()> {
             site.time("roll restart --together 2", |site| site.run(&["roll", "restart", "--together", "2"]))?;
             site.edit("together", "[kafka.properties]\n\"offset.metadata.max.bytes\" = 5000\n")?;
             site.time("apply --together 2", |site| site.run(&["apply", "--yes", "--together", "2"]))
-        }
-        Part::Settings => {
-            site.edit("settings", "[kafka.properties]\n\"message.max.bytes\" = 2000000\n")?;
-            site.time("apply: a setting that needs no restart", |site| site.run(&APPLY))
         }
         Part::Restart => {
             site.edit("restart", "[kafka.properties]\n\"queued.max.requests\" = 600\n")?;

@@ -27,10 +27,6 @@ impl JavaClients {
         JavaClients { child, replies, log }
     }
 
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
     #[track_caller]
     pub fn ask(&self, command: &str) -> String {
         let mut reply = String::new();

@@ -6,7 +6,6 @@ use std::time::Duration;
 use kafka_node_core::apply::begin::Planner;
 use kafka_node_core::apply::cluster_facts::ClusterFacts;
 use kafka_node_core::apply::document::{ApplyDoc, Change, EDITED, Survey};
-use kafka_node_core::apply::first_broker::BrokerSeen;
 use kafka_node_core::apply::planning::{Known, Planned, Request};
 use kafka_node_core::apply::report::{NodeReport, Restart};
 use kafka_node_core::apply::securing::phases::{Choice, LastReady};
@@ -47,10 +46,6 @@ impl Site for Link<World> {
 
     async fn move_replicas(&mut self, effect: Effect) -> Result<(), String> {
         panic!("the cluster has no partitions: {effect:?}")
-    }
-
-    async fn broker(&mut self) -> Result<BrokerSeen, String> {
-        panic!("each setting here needs a restart")
     }
 
     async fn order(&mut self, nodes: &[NodeName], _: Option<&str>, _: &Together) -> Batches {
