@@ -362,10 +362,10 @@ fn jars_of(home: &Path) -> Result<(Vec<PathBuf>, Vec<String>), String> {
     Ok((directories, names))
 }
 
-/// Of the `versions` in a directory, in the order in which it lists them. Java takes each class from the first jar that
-/// has it. Of two lines, the older one has more likely written the data.
+/// The oldest of the `versions` in a directory. Java takes each class from the first jar that has it, so the faults of
+/// that release can occur. Of two lines, the older one has also more likely written the data.
 fn version_to_plan<'a>(versions: &[&'a str]) -> Option<&'a str> {
-    versions.iter().copied().min_by_key(|version| Version::of(version).line())
+    versions.iter().copied().min_by_key(|version| Version::of(version))
 }
 
 /// The patches of a line read the same data. With two lines it is unknown for which release the plan should be made.
@@ -411,6 +411,11 @@ mod tests {
         assert_eq!(meminfo(b"MemTotal: lots\n", "MemTotal"), None);
         assert_eq!(allowed_cpus(b"Name:\tx\nCpus_allowed_list:\t0-3,8\n"), Some(5));
         assert_eq!(allowed_cpus(b"Cpus_allowed_list:\t3-0\n"), None);
+    }
+
+    #[test]
+    fn the_plan_is_for_the_patch_with_more_faults() {
+        assert_eq!(version_to_plan(&["4.4.10", "4.4.2", "4.4.3"]), Some("4.4.2"));
     }
 
     #[test]

@@ -20,8 +20,10 @@ use crate::checks::start_facts::METADATA_LOG;
 use crate::checks::{Finding, Guard, data_directories};
 use crate::config::Config;
 use crate::machine::clock::Clock;
+use crate::machine::host::versions_in;
 use crate::model::{KafkaFault, MIB, Role, WaitReason, size};
 use crate::plan::Plan;
+use crate::plan::renewal::Jars;
 use crate::start_guard::copies::partition_of;
 use crate::start_guard::disks::{CLEAN_STOP, recovery_points};
 use crate::start_guard::segments::segments;
@@ -119,7 +121,10 @@ impl Start<'_> {
     }
 
     fn has_fault(&self) -> bool {
-        self.role != Role::ZooKeeper && KafkaFault::EmptiesSegments.is_in(self.release())
+        // A patch may have been unpacked over a release with the fault, whose classes can still be loaded.
+        let unpacked = versions_in(&Jars::of(&self.plan.facts.kafka, self.role));
+        let mut releases = unpacked.iter().map(String::as_str).chain([self.release()]);
+        self.role != Role::ZooKeeper && releases.any(|release| KafkaFault::EmptiesSegments.is_in(release))
     }
 
     /// The directory with the metadata log of this JVM's controller.
