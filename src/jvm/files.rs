@@ -60,6 +60,11 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], SpawnFailure> {
 }
 
 pub(crate) fn write_identity(files: &[RenderedFile]) -> Result<(), SpawnFailure> {
+    if !files.iter().any(|file| file.path.ends_with(features::FILE)) {
+        for meta in files.iter().filter(|file| file.path.ends_with("meta.properties")) {
+            remove_later_features(&meta.path.with_file_name(features::FILE))?;
+        }
+    }
     for file in files {
         if file.path.ends_with(features::FILE) {
             write_features(file)?;
@@ -103,6 +108,15 @@ fn write_features(file: &RenderedFile) -> Result<(), SpawnFailure> {
         true => Ok(()),
         false => write_if_absent(&file.path, &features::encoded(&file.text)),
     }
+}
+
+/// Kafka 3 needs no file with features, and exits if it finds that of Kafka 4. A controller has that one if it joined
+/// during an upgrade that was then taken back.
+fn remove_later_features(path: &Path) -> Result<(), SpawnFailure> {
+    if capped::read(path, capped::SHORT).is_ok_and(|present| features::is_of_later_release(&present, "")) {
+        fs::remove_file(path).map_err(|error| failure(path, &error))?;
+    }
+    Ok(())
 }
 
 fn write_if_absent(path: &Path, content: &[u8]) -> Result<(), SpawnFailure> {
@@ -216,6 +230,18 @@ mod tests {
         fs::write(dir.path().join("meta.properties"), "version=1\n").expect("formatted");
         write_features(&file).expect("nothing to do");
         assert!(!file.path.exists(), "its cluster has features already");
+    }
+
+    #[test]
+    fn kafka_3_starts_without_the_features_that_kafka_node_wrote_for_kafka_4() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(features::FILE);
+        let identity = [rendered(&dir.path().join("meta.properties"), "version=1\nnode.id=1\n")];
+        for (present, stays) in [(features::encoded(&features::text("4.4.0")), false), (b"formatted".to_vec(), true)] {
+            fs::write(&path, present).expect("written");
+            write_identity(&identity).expect("written");
+            assert_eq!(path.exists(), stays);
+        }
     }
 
     #[test]

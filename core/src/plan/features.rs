@@ -71,10 +71,11 @@ pub fn text(version: &str) -> String {
 }
 
 /// Whether `present` is the [`FILE`] that kafka-node writes for a later release than the one with the features
-/// `planned`. Kafka cannot start a cluster from it. kafka-node 0.3.0 gave each release of Confluent the file of 4.4.
+/// `planned`, which are empty for Kafka 3. Kafka cannot start from it. kafka-node 0.3.0 gave each release of Confluent
+/// the file of 4.4.
 pub fn is_of_later_release(present: &[u8], planned: &str) -> bool {
     let level = parse(planned.as_bytes()).into_iter().find(|(name, _)| name == METADATA);
-    let level = level.and_then(|(_, level)| level.parse().ok()).unwrap_or(i16::MAX);
+    let level = level.and_then(|(_, level)| level.parse().ok()).unwrap_or_default();
     let mut later = LEVELS.iter().filter(|(_, levels)| levels[0] > level);
     later.any(|((major, minor), _)| encoded(&text(&format!("{major}.{minor}"))) == present)
 }
