@@ -135,7 +135,7 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
                 _ => continue,
             };
             let text = format!("{role} cannot resolve a reference in {key}: {why}");
-            let finding = match lack != Lack::Unproven && (admits_clients(key) || (is_fatal && is_secret(key))) {
+            let finding = match lack != Lack::Unproven && (is_fatal || admits_clients(key, &properties)) {
                 true => Guard::ReferenceUnresolved.holds(role, text, remedy),
                 false => Finding::new(Weight::Warn, Guard::ReferenceUnresolved.code(), text, remedy),
             };
@@ -147,15 +147,25 @@ pub(crate) fn broken(service: &ServiceSpec, may_read: &dyn Fn(&Path) -> bool) ->
 
 /// Whether the property has secrets by which the JVM admits others. That holds also for a listener that the file lacks,
 /// because the cluster may store further ones.
-fn admits_clients(key: &str) -> bool {
-    SIGNING_KEYS.contains(&key) || (key.starts_with("listener.name.") && key.ends_with("sasl.jaas.config"))
+fn admits_clients(key: &str, properties: &Pairs) -> bool {
+    let is_login = |key: &str| key.starts_with("listener.name.") && key.ends_with("sasl.jaas.config");
+    let judges_logins = |key: &str| is_login(key) || key.ends_with("sasl.server.callback.handler.class");
+    // A plug-in gets all properties, and may compare a client's password with any of them.
+    let has_plugin = properties.iter().any(|(key, value)| judges_logins(key) && !is_of_kafka(value));
+    let is_of_store = OF_STORES.iter().any(|name| key.ends_with(name));
+    SIGNING_KEYS.contains(&key) || is_login(key) || (has_plugin && is_secret(key) && !is_of_store)
 }
 
-/// Whether a listener with TLS opens one of its stores with the property `key`.
+/// Whether a value that begins with a class names one of Kafka's own.
+fn is_of_kafka(value: &str) -> bool {
+    value.trim().starts_with("org.apache.kafka.")
+}
+
+/// Whether a listener with TLS, or the client of the controllers or of ZooKeeper, opens a store with the property `key`.
 fn opens_store(key: &str, properties: &Pairs) -> bool {
     let get = |key: &str| properties.iter().rfind(|(name, _)| name == key).map(|(_, value)| value.as_str());
     let entries = |key: &str| get(key).unwrap_or_default().split(',').filter_map(|entry| entry.trim().split_once(':'));
-    let uses_key = |(listener, _): (&str, &str)| {
+    let uses_key = |listener: &str| {
         let mapped = entries("listener.security.protocol.map").find(|(name, _)| name.eq_ignore_ascii_case(listener));
         let protocol = mapped.map_or(listener, |(_, protocol)| protocol.trim());
         let in_effect = |name: &str| {
@@ -166,7 +176,11 @@ fn opens_store(key: &str, properties: &Pairs) -> bool {
         let has_tls = ["SSL", "SASL_SSL"].iter().any(|it| it.eq_ignore_ascii_case(protocol));
         has_tls && !has_plugin && OF_STORES.iter().any(|name| in_effect(name) == key)
     };
-    entries("listeners").any(uses_key)
+    if key.strip_prefix("zookeeper.").is_some_and(|name| OF_STORES.contains(&name)) {
+        return get("zookeeper.ssl.client.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    }
+    let of_controllers = get("controller.listener.names").unwrap_or_default().split(',').map(str::trim);
+    entries("listeners").map(|(listener, _)| listener).chain(of_controllers).any(uses_key)
 }
 
 /// The secrets in a property that Kafka's own code uses as they are. A plug-in may resolve references itself, and the
@@ -180,9 +194,8 @@ fn secrets_of(key: &str, value: &str, properties: &Pairs) -> Vec<String> {
         return Vec::new();
     }
     let Some(prefix) = key.strip_suffix("sasl.jaas.config") else { return Vec::new() };
-    let is_own = |class: &str| class.trim().starts_with("org.apache.kafka.");
     let handler = format!("{prefix}sasl.server.callback.handler.class");
-    if !is_own(value) || properties.iter().any(|(name, class)| *name == handler && !is_own(class)) {
+    if !is_of_kafka(value) || properties.iter().any(|(name, class)| *name == handler && !is_of_kafka(class)) {
         return Vec::new();
     }
     jaas::property(value).map(|module| module.passwords_of_users()).unwrap_or_default()
@@ -360,7 +373,7 @@ mod tests {
             Vec::from_iter(broken(&service(text), &|_| may_read).into_iter().map(|it| it.finding))
         };
         let holds = |value: &str| Vec::from_iter(findings(value, true).iter().map(|it| it.guard().is_some()));
-        assert_eq!(holds("${f:PATH.gone:k}"), [false, true, true]);
+        assert_eq!(holds("${f:PATH.gone:k}"), [true, true, true]);
         for left_as_text in ["${e:UNSET}", "${f:PATH:other}", "${f:k}"] {
             assert_eq!(holds(left_as_text), [false, false, true], "{left_as_text}");
         }
@@ -393,6 +406,10 @@ mod tests {
             ("listener.name.a.ssl.key.password", with(""), false),
             ("listener.name.b.ssl.key.password", with(""), true),
             ("reporter.token", with(""), false),
+            ("auth.password", with("listener.name.b.plain.sasl.server.callback.handler.class=a.Handler"), true),
+            ("ssl.truststore.password", "controller.listener.names=SSL".to_owned(), true),
+            ("zookeeper.ssl.truststore.password", "zookeeper.ssl.client.enable=true".to_owned(), true),
+            ("zookeeper.ssl.truststore.password", with(""), false),
             ("sasl.jaas.config", with(""), false),
             ("listener.name.c.plain.sasl.jaas.config", with(""), true),
             ("delegation.token.secret.key", with(""), true),
