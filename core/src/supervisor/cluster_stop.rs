@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //! - An order that existed at this supervisor's first read is not followed.
-//! - Nor is one that is read after a gap of [`ORDER_FRESH`], or after another node has started since it was given.
+//! - Nor is one that is read after a gap of [`ORDER_FRESH`], or first read after another node has started since.
 
 use std::time::Duration;
 
@@ -61,7 +61,8 @@ impl Supervisor {
 
     /// Follows an order to stop all nodes, or withdraws one that was carried out. The read was requested `asked_at`.
     pub(super) fn follow_order(&mut self, now: Moment, asked_at: Moment, shared: &SharedState) {
-        let is_late = self.cluster.stop.has_gap(now) || has_one_started(shared);
+        let has_gap = self.cluster.stop.has_gap(now);
+        let is_late = has_gap || has_one_started(shared);
         let is_first_read = self.cluster.stop.read_at.replace(asked_at).is_none();
         let last = self.cluster.stop.stored.take();
         let Some(order) = &shared.cluster_stop else { return };
@@ -79,6 +80,8 @@ impl Supervisor {
         let standing = match before {
             None if is_first_read => Standing::Older,
             Some(settled @ (Standing::Older | Standing::Missed(_) | Standing::Due)) => settled,
+            // It was read in time, so the nodes that have read it sooner are stopping.
+            Some(Standing::ReadOnce) if is_bound && !has_gap => Standing::Due,
             None | Some(Standing::Unbinding | Standing::ReadOnce) if is_late => Standing::Missed(now),
             None | Some(Standing::Unbinding | Standing::ReadOnce) if !is_bound => Standing::Unbinding,
             None | Some(Standing::Unbinding) if reads_twice => Standing::ReadOnce,

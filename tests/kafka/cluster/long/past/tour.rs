@@ -164,10 +164,6 @@ impl Tour {
 
     pub fn stop_cluster_and_start(&mut self) {
         is_healthy(&self.bed);
-        // A single ZooKeeper server can stop before the other node has read the request.
-        if self.bed.load(1).expect("valid").uses_zookeeper() {
-            stop_all_cleanly(&mut self.bed, &[2]);
-        }
         self.run("stop --cluster --yes --because test", "");
         for n in self.bed.nodes() {
             if self.bed.is_started(n) {
