@@ -24,7 +24,8 @@ fn all_views_tell_of_a_new_cluster_and_of_a_neighbour_that_has_stopped() {
 
     Topic::create("127.0.213", "strict", 1, 3, &[("min.insync.replicas", "3")]);
     stop_all_cleanly(&mut bed, &[3]);
-    let (_, said) = say(&bed, 1, &["status", "--cluster"]);
+    // If that node had the active controller, the other brokers learn of its stop only after the election.
+    let said = bed.until_printed(1, "status --cluster", "not registered");
     expect("a node that has stopped is not stopping", !said.contains("stopping"), &said);
     let is_behind = |status: &serde_json::Value| status["figures"]["partitions"]["under_replicated"].as_u64() > Some(0);
     bed.until(1, "under-replicated partitions", START, is_behind);
