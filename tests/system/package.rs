@@ -149,7 +149,7 @@ fn limits_are_said_as_every_version_reads_them() {
     assert_eq!(settings("config/kafka-node.sysctl"), ["vm.swappiness = 1"]);
     assert_eq!(
         settings("config/kafka-node-maps.sysctl"),
-        ["vm.max_map_count = 1048576", "net.core.wmem_max = 4194304"]
+        ["vm.max_map_count = 1048576", "net.core.wmem_max = 4194304", "net.core.rmem_max = 4194304"]
     );
     assert_eq!(
         settings("config/kafka-node.preset"),

@@ -7,4 +7,6 @@ $sysctl --prefix=vm/swappiness || :
     $sysctl --prefix=vm/max_map_count || :
 [ "$(sysctl -n net.core.wmem_max 2>/dev/null || echo 0)" -ge 4194304 ] 2>/dev/null ||
     $sysctl --prefix=net/core/wmem_max || :
+[ "$(sysctl -n net.core.rmem_max 2>/dev/null || echo 0)" -ge 4194304 ] 2>/dev/null ||
+    $sysctl --prefix=net/core/rmem_max || :
 journalctl --update-catalog >/dev/null 2>&1 || :

@@ -14,16 +14,11 @@ use crate::config::{
 use crate::model::{Role, Version};
 
 use super::properties::{Properties, escape_value};
-use super::{MIGRATION_KEY, RenderedFile, failover, features};
+use super::{MIGRATION_KEY, RenderedFile, features};
 
-/// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it. `broker_heap` is the heap of
-/// the brokers, if this node knows it. `release` is the version of the controller's Kafka.
-pub(super) fn properties(
-    config: &Config,
-    zookeeper: Option<&Config>,
-    broker_heap: Option<u64>,
-    release: Option<&str>,
-) -> Properties {
+/// `zookeeper` is the configuration with ZooKeeper while the cluster migrates from it. `release` is the version of
+/// the controller's Kafka.
+pub(super) fn properties(config: &Config, zookeeper: Option<&Config>, release: Option<&str>) -> Properties {
     let node = config.this_node();
     let brokers = config.nodes_with(Role::Kafka).count();
     let mut file = Properties::default();
@@ -52,7 +47,6 @@ pub(super) fn properties(
         "the smaller of 3 and the number of brokers ({brokers}), for topics created without a replication factor: the controller applies this default"
     );
     file.set_default("default.replication.factor", brokers.clamp(1, 3).to_string(), replication_reason);
-    failover::session_timeout(&mut file, config, broker_heap);
     if let Some(zookeeper) = zookeeper {
         migration(&mut file);
         let why = "the controllers copy the metadata from this ZooKeeper ensemble, and write each change back to it until the migration to KRaft ends. This node's own ZooKeeper server is listed several times, so that the controller usually connects to it";

@@ -11,7 +11,7 @@ use crate::model::{Role, Version};
 
 use super::inter_broker::{self, InterBroker};
 use super::properties::Properties;
-use super::{HostFacts, KafkaInstall, MemoryBudget, controller, failover, log_times, memory, oauth, shutdown, tuning};
+use super::{HostFacts, KafkaInstall, controller, heartbeat, log_times, oauth, shutdown, tuning};
 
 /// Replicas of a topic whose creator did not ask for a number. Three replicas survive the loss of one node and of a
 /// disk on another node.
@@ -35,7 +35,7 @@ const FETCH_BACKOFF_MS: u32 = 200;
 const FETCH_WAIT_MS: u32 = 100;
 
 /// The properties of this node's broker. If its JVM is combined, they include those of the controller.
-pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudget) -> Properties {
+pub(super) fn properties(config: &Config, facts: &HostFacts) -> Properties {
     let (node, cores, install) = (config.this_node(), facts.cores, &facts.kafka);
     let kraft = config.uses_controllers();
     let mut file = Properties::default();
@@ -99,9 +99,6 @@ pub(super) fn properties(config: &Config, facts: &HostFacts, memory: &MemoryBudg
     if let Some((protocol, why)) = install.kafka.as_deref().filter(|_| !kraft).and_then(|it| protocol(it, install)) {
         file.set_default(inter_broker::KEY, protocol, why);
     }
-    if node.is_combined() {
-        failover::session_timeout(&mut file, config, memory::broker_heap(config, memory));
-    }
     oauth::check_signatures(&mut file, config, facts);
     for property in &node.properties {
         file.pass_through(&property.key, &property.value, &property.place);
@@ -127,7 +124,7 @@ fn times_in_millis(file: &mut Properties, written: &Settings) {
     }
 }
 
-/// What a broker needs in a KRaft cluster: the controllers, and shorter timeouts for requests to them.
+/// What a broker needs in a KRaft cluster: the controllers, and how it registers with them and leaves them.
 fn without_zookeeper(file: &mut Properties, config: &Config) {
     let (roles, why) = match config.this_node().is_combined() {
         true => ("broker,controller", "[controller] combined: both roles of this [[node]] run in one JVM"),
@@ -138,7 +135,7 @@ fn without_zookeeper(file: &mut Properties, config: &Config) {
     let why = "with the default 60000 a broker exits during its start if the controllers have no quorum";
     file.set_default("initial.broker.registration.timeout.ms", i32::MAX.to_string(), why);
     shutdown::set_default(file);
-    failover::of_broker(file, config);
+    heartbeat::set_default(file, config);
 }
 
 /// Replicas of new topics and of Kafka's own topics; never more than there are brokers, because Kafka could not create

@@ -141,18 +141,13 @@ fn service(
             &config.zookeeper.environment,
         ),
         Role::Controller => (
-            controller::properties(
-                config,
-                zookeeper,
-                memory::broker_heap(config, budget),
-                facts.kafka.kafka.as_deref(),
-            ),
+            controller::properties(config, zookeeper, facts.kafka.kafka.as_deref()),
             runtime_dir.join("controller.properties"),
             "kafka.Kafka",
             &config.controller.environment,
         ),
         Role::Kafka => (
-            kafka::properties(config, facts, budget),
+            kafka::properties(config, facts),
             runtime_dir.join(SERVER_PROPERTIES),
             "kafka.Kafka",
             &config.kafka.environment,
@@ -234,7 +229,7 @@ pub fn without_directories(plan: &Plan, mut spec: ServiceSpec, failed: &[PathBuf
         *path = format!("{OFFLINE}{}", path.display()).into();
     }
     spec.identity.retain(|file| !file.path.parent().is_some_and(is_failed));
-    let mut properties = kafka::properties(&config, &plan.facts, &plan.memory);
+    let mut properties = kafka::properties(&config, &plan.facts);
     let node = config.this_node();
     if let Some(id) = config.cluster_id().filter(|_| first_failed && !node.passes(METADATA_DIR) && !node.is_combined())
     {

@@ -5,7 +5,7 @@
 //! its whole tree in the heap. A heap that does not fit is refused only later, by `checks`, so that `kafka-node plan`
 //! can still print the problem.
 
-use crate::config::{Config, ConfigWarning, Heap, JvmOption, Node};
+use crate::config::{Config, ConfigWarning, Heap, JvmOption};
 use crate::model::{GIB, HeapOption, MIB, Role, Roles, parse_size, size};
 
 use super::{HostFacts, MemoryBudget, MemoryShare};
@@ -125,23 +125,6 @@ pub(super) fn budget(config: &Config, facts: &HostFacts) -> (MemoryBudget, Vec<C
 /// The memory that the JVMs of the node use in total, inside and outside their heaps.
 pub fn jvm_memory(memory: &MemoryBudget) -> u64 {
     memory.heaps().saturating_add(outside_heap(memory.quorum_heap.bytes > 0, memory.kafka_heap.bytes > 0))
-}
-
-/// The heap of this node's broker, or the size that the configuration gives to all brokers. `None` if it depends on the
-/// memory of other machines, or may differ by node.
-pub(super) fn broker_heap(config: &Config, memory: &MemoryBudget) -> Option<u64> {
-    let has_own = |node: &Node| node.overrides(Role::Kafka, "heap") || node.overrides(Role::Kafka, "jvm_options");
-    match config.jvm(Role::Kafka) {
-        _ if config.nodes.iter().any(has_own) => None,
-        _ if config.this_node().roles.kafka => Some(memory.kafka_heap.bytes),
-        (Heap::Bytes(bytes), _) => Some(bytes),
-        // Only an absolute size is the same for every amount of memory.
-        (Heap::Auto, options) => {
-            let [small, large] =
-                [GIB, 1024 * GIB].map(|total| operator_heap(options, total).max.map(|(bytes, _)| bytes));
-            small.filter(|_| small == large)
-        }
-    }
 }
 
 fn outside_heap(has_member: bool, has_broker: bool) -> u64 {

@@ -1,13 +1,14 @@
 //! The defaults that only make a broker faster. It works as well without them, so they count from its next restart, and
-//! are never the reason for one.
+//! are never the reason for one. The same holds for the end of a default that a running JVM still has.
 
 use crate::config::Config;
 use crate::model::Role;
 
+use super::Reasoned;
 use super::diff::{Difference, OPTION};
+use super::heartbeat::{self, HEARTBEAT, SESSION};
 use super::java_flags::{JvmInputs, reasoned};
 use super::properties::Properties;
-use super::{Reasoned, failover};
 
 /// Each with its value and its reason.
 const PROPERTIES: [(&str, &str, &str); 3] = [
@@ -18,14 +19,23 @@ const PROPERTIES: [(&str, &str, &str); 3] = [
     ),
     (
         "socket.receive.buffer.bytes",
-        "-1",
-        "instead of the default 102400: Linux enlarges the buffer of each producer as far as its speed and round trip need",
+        "524288",
+        "instead of the default 102400, which limits each producer to about 100 kB per round trip. It is not left to Linux, because a producer that waits would then hold 5 MB of the kernel's memory, and not 1 MB",
     ),
     (
         "replica.socket.receive.buffer.bytes",
         "-1",
         "instead of the default 65536, which limits replication to about 64 kB per round trip: Linux chooses the size",
     ),
+];
+
+/// Defaults of 0.8.0. A JVM outlives the updates of kafka-node, so it can run with them for months.
+const FORMER: [(&str, &str); 5] = [
+    ("socket.receive.buffer.bytes", "-1"),
+    (HEARTBEAT, "500"),
+    (SESSION, "5000"),
+    ("controller.quorum.request.timeout.ms", "1000"),
+    ("controller.socket.timeout.ms", "2000"),
 ];
 
 /// It follows the machine, and only a start uses it.
@@ -45,16 +55,18 @@ pub(super) fn async_log(inputs: &JvmInputs) -> Option<Reasoned> {
     (inputs.java.major >= 17 && !is_given).then(|| reasoned(ASYNC_LOG, why))
 }
 
-/// Whether a JVM only lacks one of these defaults. The same value in the operator's files is an edit.
+/// Whether a JVM only lacks one of these defaults, or still has a former one. A value in the operator's files is an edit.
 pub fn is_lacking(config: &Config, Difference { role, what, from, to, .. }: &Difference) -> bool {
-    let Some(value) = to else {
-        // A short timeout that no longer applies. A broker that lacks one needs a restart: its failover would be slow.
-        return from.as_ref().is_some_and(|value| failover::is_short_timeout(what, value));
-    };
+    let is_former = from.as_deref().is_some_and(|value| FORMER.contains(&(what.as_str(), value)));
+    if what == SESSION {
+        // The former session is long enough for Kafka's heartbeat, but would fence a slower one again and again.
+        return is_former && to.is_none() && !heartbeat::is_slowed(config);
+    }
+    let Some(value) = to else { return is_former };
     if what == OPTION {
         let is_given = config.jvm(*role).1.iter().any(|option| option.text == *value);
         return from.is_none() && !is_given && value == ASYNC_LOG;
     }
     let is_new = from.is_none() && PROPERTIES.iter().any(|(key, ..)| key == what);
-    *role == Role::Kafka && !config.this_node().passes(what) && (is_new || what == RECOVERY_THREADS)
+    *role == Role::Kafka && !config.this_node().passes(what) && (is_new || is_former || what == RECOVERY_THREADS)
 }

@@ -65,12 +65,10 @@ fn a_combined_node_has_one_jvm_with_the_id_of_its_broker() {
         ("controller.quorum.voters", "0@a:9093,2@b:9093,1003@c:9093"),
         ("listeners", "PLAINTEXT://0.0.0.0:9092,CONTROLLER://a:9093"),
         ("advertised.listeners", "PLAINTEXT://a:9092"),
-        ("broker.session.timeout.ms", "5000"),
         ("num.partitions", "3"),
     ] {
         assert_eq!(file[key], value, "{key}");
     }
-    assert_eq!(file.get("controller.quorum.request.timeout.ms"), None, "a voter keeps Kafka's default");
     let formatted: Vec<_> = jvm.identity.iter().map(|file| file.path.to_str().expect("text")).collect();
     let copy = "/var/lib/kafka-node/controller/meta.properties";
     assert_eq!(formatted, ["/one/bootstrap.checkpoint", "/one/meta.properties", copy, "/two/meta.properties"]);

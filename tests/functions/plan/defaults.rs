@@ -1,15 +1,20 @@
 //! Defaults that must suit large nodes as well as small ones.
 
+use std::collections::BTreeSet;
+
 use kafka_node::model::Role;
 use kafka_node::plan::diff::{Difference, Started, differences};
-use kafka_node::plan::dynamic::UpdateMode;
 use kafka_node::plan::tuning::is_lacking;
 use kafka_node::plan::{HostFacts, make};
 
 use crate::builder::{GIB, THREE_NODES, facts, read};
 
 const KRAFT: &str = include_str!("../../../tests/support/three-nodes-kraft.toml");
+const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 const SESSION: &str = "broker.session.timeout.ms";
+const RECEIVE: &str = "socket.receive.buffer.bytes";
+const REQUEST: &str = "controller.quorum.request.timeout.ms";
+const SOCKET: &str = "controller.socket.timeout.ms";
 
 /// The value of `key` in the files of `role` on kafkanode1.
 fn value(text: &str, facts: HostFacts, role: Role, key: &str) -> Option<String> {
@@ -27,28 +32,98 @@ fn a_quorum_survives_a_pause_as_with_the_sample_configuration() {
     assert_eq!(value(THREE_NODES, machine(8, 2), Role::ZooKeeper, "syncLimit").as_deref(), Some("5"));
 }
 
-#[test]
-fn only_brokers_with_a_small_heap_get_a_short_session() {
-    let is_short = |settings: &str, nodes: &str, gigabytes| {
-        value(&format!("{settings}\n{nodes}"), machine(gigabytes, 2), Role::Controller, SESSION).is_some()
-    };
-    assert!(is_short("", KRAFT, 8));
-    assert!(!is_short("", KRAFT, 16));
-    assert!(is_short("kafka.heap = \"1G\"", KRAFT, 64));
+/// The nodes with separate controllers, and with combined ones.
+fn both_layouts(settings: &str) -> [String; 2] {
+    ["", "controller.combined = true"].map(|layout| format!("{layout}\n{settings}\n{KRAFT}"))
+}
 
-    let apart = KRAFT.replacen("\nid = 1\n", "\nid = 1\nroles = [\"controller\"]\n", 1);
-    assert!(!is_short("", &apart, 8), "the memory of the brokers is unknown");
-    assert!(!is_short("kafka.jvm_options = [\"-XX:MaxRAMPercentage=10\"]", &apart, 8));
-    assert!(is_short("kafka.jvm_options = [\"-Xmx1g\"]", &apart, 8));
+/// What `plan --diff` lists on kafkanode1, if its JVMs were started with these values: the keys that need a restart,
+/// and those that wait for the next one.
+fn after_update(text: &str, started_with: &[(&str, &str)]) -> [Vec<String>; 2] {
+    let plan = make(read("kafkanode1", text), machine(8, 2));
+    let more = String::from_iter(started_with.iter().map(|(key, value)| format!("\n{key}={value}")));
+    let mut all = Vec::new();
+    for spec in plan.services.iter().filter(|spec| spec.role() != Role::ZooKeeper) {
+        let options = spec.args.iter().map(|arg| arg.text.clone());
+        let argv = [spec.program.display().to_string()].into_iter().chain(options).collect();
+        let files = spec.files.iter().map(|file| {
+            let own = if spec.properties_path() == file.path.to_str() { more.as_str() } else { "" };
+            Some(format!("{}{own}", file.text).into_bytes())
+        });
+        all.extend(differences(spec, &Started { argv, cut: false, files: files.collect() }));
+    }
+    let (waits, restarts): (Vec<Difference>, Vec<Difference>) =
+        all.into_iter().partition(|it| is_lacking(&plan.config, it));
+    [restarts, waits].map(|list| Vec::from_iter(BTreeSet::from_iter(list.into_iter().map(|it| it.what))))
 }
 
 #[test]
-fn the_short_session_gives_way_to_a_slower_heartbeat_of_any_broker() {
-    let session = |text: String| value(&text, machine(8, 2), Role::Controller, SESSION);
-    let of_all = |millis| format!("kafka.properties.'broker.heartbeat.interval.ms' = {millis}\n{KRAFT}");
-    assert_eq!([300, 6000].map(of_all).map(session), [Some("5000".to_owned()), None]);
-    let of_another = KRAFT.replacen("\nid = 3\n", "\nid = 3\nproperties.'broker.heartbeat.interval.ms' = 6000\n", 1);
-    assert_eq!(session(of_another), None);
+fn brokers_and_controllers_wait_for_each_other_as_long_as_with_plain_kafka() {
+    for (text, gigabytes) in both_layouts("").iter().flat_map(|text| [(text, 2), (text, 64)]) {
+        let plan = make(read("kafkanode1", text), machine(gigabytes, 2));
+        let lines = plan.services.iter().flat_map(|spec| &spec.files).flat_map(|file| file.text.lines());
+        let of_quorum = lines.filter(|line| line.starts_with("broker.") || line.starts_with("controller."));
+        assert_eq!(Vec::from_iter(of_quorum.filter(|line| line.contains(".ms="))), [""; 0]);
+    }
+}
+
+#[test]
+fn the_heartbeat_is_shortened_only_to_fit_twice_into_the_session_of_an_operator() {
+    for table in ["kafka", "controller"] {
+        for (session, heartbeat) in [(2000, Some("1000")), (3998, Some("1999")), (4000, None), (30_000, None)] {
+            for text in both_layouts(&format!("{table}.properties.'{SESSION}' = {session}")) {
+                assert_eq!(value(&text, machine(8, 2), Role::Kafka, HEARTBEAT).as_deref(), heartbeat, "{text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_timeouts_of_the_last_release_are_no_reason_for_a_restart() {
+    let former = [(HEARTBEAT, "500"), (SESSION, "5000"), (REQUEST, "1000"), (SOCKET, "2000")];
+    for text in both_layouts("") {
+        assert_eq!(after_update(&text, &former), [vec![], vec![HEARTBEAT, SESSION, REQUEST, SOCKET]]);
+        assert_eq!(after_update(&text, &[(SOCKET, "9000")]), [vec![SOCKET], vec![]], "the operator has removed it");
+    }
+    let [_, combined] = both_layouts(&format!("kafka.properties.'{SESSION}' = 3000"));
+    assert_eq!(after_update(&combined, &[(HEARTBEAT, "500")]), [vec![], vec![HEARTBEAT]]);
+}
+
+#[test]
+fn a_former_timeout_needs_a_restart_if_the_operator_sets_another() {
+    for (table, key, former) in [("kafka", HEARTBEAT, "500"), ("controller", SESSION, "5000")] {
+        for text in both_layouts(&format!("{table}.properties.'{key}' = 7000")) {
+            assert_eq!(after_update(&text, &[(key, former)])[0], [key]);
+        }
+    }
+}
+
+#[test]
+fn the_former_session_needs_a_restart_beside_a_slow_heartbeat_of_any_broker() {
+    for text in both_layouts("") {
+        for (millis, restarts) in [(2000, vec![]), (6000, vec![SESSION])] {
+            let text = text.replacen("\nid = 3\n", &format!("\nid = 3\nproperties.'{HEARTBEAT}' = {millis}\n"), 1);
+            assert_eq!(after_update(&text, &[(SESSION, "5000")])[0], restarts);
+        }
+    }
+}
+
+#[test]
+fn the_buffers_of_clients_are_bounded_within_the_limits_of_the_package() {
+    let sysctl = include_str!("../../../config/kafka-node-maps.sysctl");
+    for (key, limit) in [("socket.send.buffer.bytes", "net.core.wmem_max = "), (RECEIVE, "net.core.rmem_max = ")] {
+        let limit: i64 = sysctl.lines().find_map(|line| line.strip_prefix(limit)?.parse().ok()).expect(limit);
+        let bytes: i64 = value(KRAFT, machine(8, 2), Role::Kafka, key).and_then(|it| it.parse().ok()).expect(key);
+        assert!((102_400..=limit).contains(&bytes), "{key}={bytes}");
+    }
+}
+
+#[test]
+fn an_unbounded_receive_buffer_needs_a_restart_only_if_the_operator_sets_another() {
+    let unbounded = [(RECEIVE, "-1")];
+    assert_eq!(after_update(THREE_NODES, &unbounded), [vec![], vec![RECEIVE]]);
+    let edited = format!("kafka.properties.'{RECEIVE}' = 524288\n{THREE_NODES}");
+    assert_eq!(after_update(&edited, &unbounded), [vec![RECEIVE], vec![]]);
 }
 
 #[test]
@@ -59,41 +134,6 @@ fn all_log_directories_together_get_about_one_recovery_thread_for_each_core() {
         let found = value(&text, machine(8, cores), Role::Kafka, "num.recovery.threads.per.data.dir");
         assert_eq!(found.as_deref(), Some(threads));
     }
-}
-
-#[test]
-fn the_short_timeouts_need_a_controller_that_can_take_over_soon() {
-    let short = |text: &str| {
-        let of_broker = ["controller.socket.timeout.ms", "controller.quorum.request.timeout.ms"];
-        let [socket, request] = of_broker.map(|key| value(text, machine(8, 2), Role::Kafka, key).is_some());
-        [socket, request, value(text, machine(8, 2), Role::Controller, SESSION).is_some()]
-    };
-    assert_eq!(short(KRAFT), [true; 3]);
-    assert_eq!(
-        short(&format!("controller.properties.'controller.quorum.fetch.timeout.ms' = 9000\n{KRAFT}")),
-        [false; 3]
-    );
-    let only_broker =
-        |text: String, id| text.replacen(&format!("\nid = {id}\n"), &format!("\nid = {id}\nroles = ['kafka']\n"), 1);
-    assert_eq!(short(&[2, 3].into_iter().fold(KRAFT.to_owned(), only_broker)), [false, false, true]);
-}
-
-#[test]
-fn a_broker_restarts_to_get_the_short_socket_timeout_but_not_to_lose_it() {
-    let config = read("kafkanode1", KRAFT);
-    let treatment = |from: Option<&str>, to: Option<&str>| {
-        let (what, from, to) =
-            ("controller.socket.timeout.ms".to_owned(), from.map(str::to_owned), to.map(str::to_owned));
-        let difference = Difference { role: Role::Kafka, what, from, to, mode: UpdateMode::Restart };
-        match (difference.can_wait(), is_lacking(&config, &difference)) {
-            (true, _) => "hidden",
-            (false, true) => "next restart",
-            (false, false) => "restart",
-        }
-    };
-    assert_eq!(treatment(None, Some("2000")), "restart");
-    assert_eq!(treatment(Some("2000"), None), "next restart");
-    assert_eq!(treatment(Some("9000"), None), "restart");
 }
 
 #[test]

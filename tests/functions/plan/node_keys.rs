@@ -27,8 +27,6 @@ fn a_key_of_a_node_overrides_all_files_for_that_node_only() {
     assert_eq!([&a, &b].map(|it| it.kafka.log_dirs[0].to_str()), [Some("/data/kafka"), Some("/b")]);
     assert_eq!([&a, &b].map(|it| it.kafka.environment.len()), [1, 2]);
     assert_eq!(a.fingerprint, b.fingerprint);
-    // The session timeout applies to all brokers, so a small heap on one node must not shorten it.
-    assert!(!controller_file(&make(a, facts("17.0.15"))).contains("broker.session.timeout.ms"));
 }
 
 #[test]

@@ -121,7 +121,8 @@ fn update_and_go_back(bed: &mut Bed) {
     replace_package(bed, 2, old);
     assert_supervisors(bed, [new, old, new]);
     succeeds(bed, 2, "roll status", "3 of 3 nodes done");
-    succeeds(bed, 1, "apply --yes", "nothing to do");
+    // The last release has other defaults, which the JVMs of its node lack.
+    succeeds(bed, 1, "apply --dry-run", "kafkanode2");
     share_documents(bed, 1, 2);
     succeeds(bed, 2, "verify", "checks passed");
 

@@ -71,8 +71,6 @@ impl fmt::Display for Layout {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Setup {
     Default,
-    /// With KRaft: the brokers' sessions last as long as with a heap of more than 2 GB, which is Kafka's default.
-    UsualTimeout,
     /// The data of the quorum member and the state of kafka-node are on the broker's disk.
     OneDisk,
     /// kafka-node stops a broker whose disk is slow, which by default it only reports.
@@ -83,7 +81,7 @@ impl Setup {
     /// The directory of these two, below that of the node.
     fn state_prefix(self) -> &'static str {
         match self {
-            Setup::Default | Setup::UsualTimeout | Setup::TakesOut => "",
+            Setup::Default | Setup::TakesOut => "",
             Setup::OneDisk => "disk/",
         }
     }
@@ -210,16 +208,14 @@ impl<'a> Nodes<'a> {
         // With an option for class data sharing, kafka-node creates no archives in the middle of a measurement.
         let options = format!("jvm_options = [\"{C1}\", \"-Xshare:auto\"]");
         let member = format!("data_dir = \"{own}/{prefix}member\"\nheap = \"{}\"\n{options}", HEAPS.0);
-        let timeout =
-            if self.setup == Setup::UsualTimeout { "properties.'broker.session.timeout.ms' = 9000" } else { "" };
         let quorum = match self.layout {
             Layout::ZooKeeper => format!("[zookeeper]\n{member}"),
             Layout::External => format!("[zookeeper]\nconnect = \"{BRIDGE}:2181\""),
             Layout::Tls => {
                 format!("[zookeeper]\n{member}\n[zookeeper.properties]\n{}", tls::server_properties(self.dir))
             }
-            Layout::Kraft => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{member}\n{timeout}"),
-            Layout::Combined => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{COMBINED}{timeout}"),
+            Layout::Kraft => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{member}"),
+            Layout::Combined => format!("[cluster]\nid = \"{CLUSTER_ID}\"\n[controller]\n{COMBINED}"),
         };
         let nodes = NAMES.iter().zip(1..).map(|(name, id)| {
             let roles = if self.layout == Layout::Tls && id > 1 { "roles = [\"kafka\"]\n" } else { "" };

@@ -89,9 +89,9 @@ pub const SITUATIONS: [Situation; 24] = [
     situation("hung-stop", "a stop while the broker's disk hangs", BOTH, STOP, hung_stop),
     situation("spinning-stop", "a stop while a thread of the broker spins", BOTH, STOP, spinning_stop),
     situation("power-off", "a power-off while another node is down, then a kill", BOTH, (90, 45), power_off),
-    outage("dead-machine", "a machine vanishes", BOTH, (150, 45), dead_machine),
-    outage("cut-link", "one node has no link to the active controller's", KRAFT, (6, 6), cut_link),
-    outage("dead-leader", "the active controller's machine vanishes", KRAFT, (150, 45), dead_leader),
+    situation("dead-machine", "a machine vanishes", BOTH, (150, 45), dead_machine),
+    situation("cut-link", "one node has no link to the active controller's", KRAFT, (6, 6), cut_link),
+    situation("dead-leader", "the active controller's machine vanishes", KRAFT, (150, 45), dead_leader),
     situation("all-disks-fill", "all disks fill", BOTH, (180, 120), all_disks_fill),
     // It follows a final situation, so the watchdog has its whole budget.
     Situation {
@@ -111,16 +111,6 @@ const fn situation(
     act: fn(&mut Trial<'_, '_>) -> Result<()>,
 ) -> Situation {
     Situation { name, title, layouts, seconds, producer: IMPATIENT, setup: Setup::Default, act }
-}
-
-const fn outage(
-    name: &'static str,
-    title: &'static str,
-    layouts: &'static [Layout],
-    seconds: (u64, u64),
-    act: fn(&mut Trial<'_, '_>) -> Result<()>,
-) -> Situation {
-    Situation { setup: Setup::UsualTimeout, ..situation(name, title, layouts, seconds, act) }
 }
 
 impl Situation {

@@ -45,27 +45,17 @@ pub fn settings(bed: &Bed<'_>) -> Result<String> {
         operator.apply("a reload")?;
         restarted_only(bed, &before, &[])?;
 
-        // Controllers in JVMs of their own shorten the brokers' session timeout only if all brokers have the same heap.
-        let expected: &[&str] = match bed.settings.is_kraft() && !bed.settings.combined {
-            true => &[
-                "controller on kafkanode1",
-                "kafka on kafkanode2",
-                "controller on kafkanode2",
-                "controller on kafkanode3",
-            ],
-            false => &["kafka on kafkanode2"],
-        };
         let entry = "name = \"kafkanode2\"\n";
         operator.edit(NODES, &replaced(&reloaded, entry, &format!("{entry}kafka.heap = \"400m\"\n"))?)?;
         // A node looks at its files once a minute, and with KRaft publishes the result up to 10 s later.
         let shown = await_pending_restart(operator.within(NODES, SOON).node(2));
         operator.apply("the heap of one broker")?;
-        restarted_only(bed, &before, expected)?;
+        restarted_only(bed, &before, &["kafka on kafkanode2"])?;
         bed.node(2).shell("pgrep -u kafka -f -- '-Xmx400m .*kafka[.]Kafka'")?;
 
         operator.edit(NODES, &operator.file)?;
         operator.apply("the old heap")?;
-        restarted_only(bed, &before, expected).and(shown)
+        restarted_only(bed, &before, &["kafka on kafkanode2"]).and(shown)
     })
 }
 
