@@ -5,6 +5,7 @@
 #   1. An upgrade restarts no JVM and no supervisor: the new program takes over in place, or the old one keeps running.
 #   2. No data is ever removed, and nothing below /etc/kafka-node that an operator wrote.
 #   3. A missing systemd (in a chroot) or firewalld is no failure.
+#   4. A removal never fails because the cluster does not respond.
 
 # Every path is written out, because the machine that builds the package may be a Debian without these macros.
 # Settings for systemd 231 and later, and the drop-in that makes them effective there.

@@ -30,6 +30,7 @@ mod import;
 mod init;
 mod irreversible;
 mod key;
+mod lift_limits;
 mod lock;
 mod logs;
 mod long_work;
@@ -508,6 +509,9 @@ Exit codes:
         #[arg(long)]
         now: bool,
     },
+    /// Lift the brake and the throttles if no other node runs kafka-node; only the package's removal runs this command
+    #[command(hide = true)]
+    LiftLimits,
     #[command(hide = true, disable_help_flag = true)]
     Start(IgnoredArgs),
     #[command(hide = true, disable_help_flag = true)]
@@ -610,6 +614,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> Exit {
         Command::WriteBack => child::write_back(),
         Command::Watchdog(args) => watchdog::watchdog(&line.source, args),
         Command::Sweep { now } => with_any_config(&line.source, |config| sweep::sweep(&config, now)),
+        // A machine that never had a valid configuration has set no limit.
+        Command::LiftLimits => unsupervised::config_for_stop(&line.source)
+            .map_or(Exit::BadConfig, |config| lift_limits::lift_limits(&config)),
         Command::Start(_) => fail(Exit::Usage, &help::use_systemctl("start")),
         Command::Restart(_) => fail(Exit::Usage, &help::use_systemctl("restart")),
         Command::Reload(_) => fail(Exit::Usage, &help::use_systemctl("reload")),

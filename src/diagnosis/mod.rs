@@ -36,9 +36,14 @@ impl Obstacle {
 
 /// The start of a command with one of Kafka's tools, for the broker of `client`.
 fn tool(config: &Config, client: &BrokerClient, script: &str) -> String {
+    tool_at(config, client.address(), script)
+}
+
+/// The same for the broker at this `address`.
+pub(crate) fn tool_at(config: &Config, address: &str, script: &str) -> String {
     let is_open = config.this_node().client_listener().is_none_or(|it| it.protocol == "PLAINTEXT");
     let login = if config.security.enabled || !is_open { " --command-config admin.properties" } else { "" };
-    format!("{script} --bootstrap-server {}{login}", client.address())
+    format!("{script} --bootstrap-server {address}{login}")
 }
 
 pub(crate) fn warning_of(finding: &Finding) -> Warning {

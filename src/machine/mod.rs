@@ -14,7 +14,7 @@ pub(crate) mod chosen_logins;
 pub(crate) mod chosen_members;
 pub mod chosen_security;
 pub mod clock;
-pub(crate) mod deadline;
+pub mod deadline;
 pub(crate) mod disk_child;
 pub(crate) mod disk_trial;
 pub(crate) mod disks;

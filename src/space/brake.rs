@@ -24,7 +24,7 @@ use super::quota_store::{self, Via, own_broker};
 /// A connection gets a quarter of the time that is left, and takes seconds on an overloaded broker.
 pub(crate) const LIMIT: Duration = Duration::from_secs(36);
 /// The saved quotas stay for longer after the brake is lifted.
-const CHANGE_LIMIT: Duration = Duration::from_secs(19);
+pub(crate) const CHANGE_LIMIT: Duration = Duration::from_secs(19);
 /// Thousands of quotas take minutes with ZooKeeper, and the next halving must not wait for them.
 const ENOUGH: Duration = Duration::from_secs(2);
 /// The store may wait for a broker that is dying, and the brake must not.

@@ -1,11 +1,11 @@
 //! Sets and removes the throttle of a rescued broker. That goes through the quorum, because no broker accepts a setting
-//! for another one. During a migration no throttle is set. Only for a child of the supervisor.
+//! for another one. During a migration no throttle is set. Only for short-lived processes.
 //!
 //! Effects: lists the log directories; reads and changes settings in ZooKeeper or at the active controller.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::client::zookeeper::quotas::edit_entity;
 use crate::client::zookeeper::znode::read_all;
 use crate::config::{ClusterKind, Config};
 use crate::machine::deadline::Deadline;
+use crate::model::BrokerId;
 use crate::model::settings::{Resource, Settings};
 use crate::start_guard::copies::partition_of;
 use crate::start_guard::metadata;
@@ -44,8 +45,13 @@ pub(crate) async fn end(config: &Config) -> Result<(), String> {
     if !has_rate(config, deadline).await? {
         return Ok(());
     }
-    let values = read(config, deadline).await?;
-    write(config, &catch_up::end(config.this_node().broker, &values), deadline).await
+    end_in_quorum(config, deadline).await
+}
+
+/// As [`end`], also while this node's broker is down, or does not admit kafka-node.
+pub(crate) async fn end_in_quorum(config: &Config, deadline: Deadline) -> Result<(), String> {
+    let edits = catch_up::end(config.this_node().broker, &read(config, deadline).await?);
+    if edits.is_empty() { Ok(()) } else { write(config, &edits, deadline).await }
 }
 
 /// Much cheaper than [`read`].
@@ -53,7 +59,10 @@ async fn has_rate(config: &Config, deadline: Deadline) -> Result<bool, String> {
     let me = Resource::Broker(config.this_node().broker);
     let rate = key(&me);
     if config.uses_zookeeper() {
-        return Ok(read_znodes(config, false, deadline).await?.iter().any(|(_, it)| it.contains_key(rate)));
+        return Ok(read_znodes(config, &[config.this_node().broker], false, deadline)
+            .await?
+            .iter()
+            .any(|(_, it)| it.contains_key(rate)));
     }
     let mut broker = own_broker(config, deadline).await?;
     let levels = broker.settings(&[me], &[rate], deadline.left()).await.map_err(|error| error.to_string())?;
@@ -61,29 +70,34 @@ async fn has_rate(config: &Config, deadline: Deadline) -> Result<bool, String> {
 }
 
 async fn read(config: &Config, deadline: Deadline) -> Result<Values, String> {
-    let me = config.this_node().broker;
-    let all = if config.uses_zookeeper() {
-        read_znodes(config, true, deadline).await?
-    } else {
-        let image = metadata::committed(config, deadline).await?;
-        let own = (Resource::Broker(me), image.settings_of(me));
-        image.into_topic_settings().into_iter().map(|(name, it)| (Resource::Topic(name), it)).chain([own]).collect()
-    };
-    Ok(all
-        .into_iter()
-        .filter_map(|(resource, mut it)| it.remove(key(&resource)).map(|value| (resource, value)))
-        .collect())
+    Ok(catch_up::values_of(&stored_settings(config, &[config.this_node().broker], deadline).await?))
+}
+
+/// The dynamic settings of these brokers, running or not, and of the topics, as the quorum has them.
+pub(crate) async fn stored_settings(
+    config: &Config,
+    brokers: &[BrokerId],
+    deadline: Deadline,
+) -> Result<BTreeMap<Resource, Settings>, String> {
+    if config.uses_zookeeper() {
+        return Ok(read_znodes(config, brokers, true, deadline).await?.into_iter().collect());
+    }
+    let image = metadata::committed(config, deadline).await?;
+    let mut all = BTreeMap::from_iter(brokers.iter().map(|id| (Resource::Broker(*id), image.settings_of(*id))));
+    all.extend(image.into_topic_settings().into_iter().map(|(name, it)| (Resource::Topic(name), it)));
+    Ok(all)
 }
 
 async fn read_znodes(
     config: &Config,
+    brokers: &[BrokerId],
     with_topics: bool,
     deadline: Deadline,
 ) -> Result<Vec<(Resource, Settings)>, String> {
     let read = ask(config, deadline, |client, _| async move {
         client.sync("/config").await?;
         let topics = if with_topics { client.list_children("/config/topics").await? } else { Vec::new() };
-        let mut resources = vec![Resource::Broker(config.this_node().broker)];
+        let mut resources = Vec::from_iter(brokers.iter().copied().map(Resource::Broker));
         resources.extend(topics.into_iter().map(Resource::Topic));
         let paths = Vec::from_iter(resources.iter().map(ConfigZnode::path));
         let znodes = paths.iter().zip(read_all(&client, &paths).await?);

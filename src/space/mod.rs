@@ -3,7 +3,7 @@
 pub(crate) mod brake;
 pub(crate) mod catch_up;
 pub(crate) mod preallocated;
-pub(crate) mod quota_store;
+pub mod quota_store;
 pub(crate) mod recovery;
 pub(crate) mod rescue;
 pub(crate) mod reserve;

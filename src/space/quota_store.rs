@@ -30,14 +30,14 @@ use super::quota_requests::{Changes, Entity, KEY, MARKER, Name, Quotas};
 const OPTIONAL_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Via {
+pub enum Via {
     /// This node's, which is ready.
     Broker,
     /// No broker runs.
     Quorum,
 }
 
-pub(crate) async fn read(config: &Config, via: Via, deadline: Deadline) -> Result<Quotas, String> {
+pub async fn read(config: &Config, via: Via, deadline: Deadline) -> Result<Quotas, String> {
     let found = match (&config.kind, via) {
         (ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_), _) => read_znodes(config, deadline).await?,
         (ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. }, Via::Broker) => {
@@ -51,7 +51,7 @@ pub(crate) async fn read(config: &Config, via: Via, deadline: Deadline) -> Resul
 }
 
 /// Carries out the steps in their order. It stops at the first error, or after a step for which `may_stop` says so.
-pub(crate) async fn write(
+pub async fn write(
     config: &Config,
     via: Via,
     steps: &[Changes],

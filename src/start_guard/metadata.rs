@@ -227,8 +227,8 @@ impl Quorum {
 /// What the quorum has committed by now. A broker's copy may lack any part of that.
 pub(crate) async fn committed(config: &Config, deadline: Deadline) -> Result<Image, String> {
     let reading = async {
-        let mut quorum =
-            Quorum::find(config, leader_limit(config), &mut Patience::of(Duration::ZERO), Duration::ZERO).await?;
+        let patience = &mut Patience::of(deadline.left() / 2);
+        let mut quorum = Quorum::find(config, leader_limit(config), patience, Duration::ZERO).await?;
         quorum.deadline = deadline;
         quorum.confirm(config).await?;
         quorum.read(None, config.this_node().broker, deadline.left()).await

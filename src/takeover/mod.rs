@@ -5,6 +5,7 @@
 //! `cli`.
 
 pub mod import;
+pub(crate) mod lift;
 mod owner;
 pub mod running;
 mod surroundings;

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use kafka_node::machine::NodeLock;
 use tempfile::TempDir;
 
 /// The output and exit code of `kafka-node ARGS`, as one text. `DIR` replaces the path of `dir`.
@@ -67,6 +68,24 @@ fn commands_of_systemd_get_a_hint_and_hidden_ones_are_not_suggested() {
     let dir = tempfile::tempdir().expect("a directory");
     let lines: [&[&str]; 5] = [&["start"], &["restart", "--now", "kafka"], &["reload"], &["shard"], &["relaod"]];
     insta::assert_snapshot!(check(dir.path(), &lines));
+}
+
+#[test]
+fn a_removal_prints_the_commands_if_the_cluster_of_a_former_node_does_not_respond() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let root = dir.path().display();
+    let text = format!(
+        "cluster.id = 'MkU3OEVBNTcwNTJENDM2Qg'\n[[node]]\nname = 'node1'\naddress = '127.0.253.1'\nid = 1\n\
+         [controller]\ncombined = true\n[kafka]\nlog_dirs = ['{root}/data']\nadvertised = 'address'\n\
+         [paths]\nruntime_dir = '{root}/run'\nstate_dir = '{root}/state'\nallow_temporary = true\n"
+    );
+    let unconfigured = shown(dir.path(), &["lift-limits"]);
+    fs::write(dir.path().join("kafka-node.toml"), text).expect("written");
+    let never_started = shown(dir.path(), &["lift-limits"]);
+    let state_dir = dir.path().join("state");
+    fs::create_dir(&state_dir).expect("a directory");
+    drop(NodeLock::acquire(&state_dir).expect("the trace of a start"));
+    insta::assert_snapshot!([unconfigured, never_started, shown(dir.path(), &["lift-limits"])].join("\n"));
 }
 
 #[test]

@@ -72,11 +72,12 @@ pub const WRITING: [(Meeting, &[&str]); 5] = [
 ];
 
 /// Subcommands that write, but that no test gives to that cluster, each with the reason.
-pub const NOT_GIVEN: [(&[&str], &str); 4] = [
+pub const NOT_GIVEN: [(&[&str], &str); 5] = [
     (
         &["run", "child", "probe-disks", "write-back"],
         "the supervisor and its children, which run in each of those tests",
     ),
+    (&["lift-limits"], "`past/leave.rs` runs it, but its census follows no restart, because kafka-node is gone"),
     (&["init", "try", "try-node"], "they make a new cluster"),
     (&["setup", "setup-directories", "setup-unit"], "they change the machine and not the cluster; see the test bed"),
     (&["reboot"], "it reboots the machine, and writes only the lock, as `roll restart` does; see the test bed"),

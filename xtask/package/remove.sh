@@ -1,4 +1,11 @@
 # Before a removal: stops the node with the function `stop`, and fails if it still runs.
+# Plain Kafka would keep the emergency quota and the throttles forever. The command lifts them if no other node runs
+# kafka-node. It comes before the stop too, because the cluster may not respond without this node.
+lift() { timeout 120 kafka-node lift-limits; }
+is_lifted=
+case $(systemctl is-active kafka-node.service 2>/dev/null) in
+active | activating | reloading) ! lift || is_lifted=yes ;;
+esac
 # A clean stop takes what it takes: the unit has no time limit.
 stop kafka-node.service >/dev/null 2>&1 || :
 case $(systemctl is-active kafka-node.service 2>/dev/null) in
@@ -8,6 +15,7 @@ active | activating | deactivating | reloading)
     ;;
 esac
 stop kafka-node-backup.timer kafka-node-reboot.timer kafka-node-reboot.path kafka-node-reload.path kafka-node-setup.socket kafka-node-sweep.service >/dev/null 2>&1 || :
+[ -n "$is_lifted" ] || lift || :
 # If a zone or a rule names an unknown service, firewalld drops its whole configuration at its next start. So the
 # definition of such a service stays. This needs no running firewalld, and changes no rule.
 for service in kafka zookeeper; do

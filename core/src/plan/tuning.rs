@@ -59,7 +59,7 @@ pub(super) fn async_log(inputs: &JvmInputs) -> Option<Reasoned> {
 pub fn is_lacking(config: &Config, Difference { role, what, from, to, .. }: &Difference) -> bool {
     let is_former = from.as_deref().is_some_and(|value| FORMER.contains(&(what.as_str(), value)));
     if what == SESSION {
-        // The former session is long enough for Kafka's heartbeat, but would fence a slower one again and again.
+        // The former session holds two of Kafka's heartbeats, but would fence a slower broker again and again.
         return is_former && to.is_none() && !heartbeat::is_slowed(config);
     }
     let Some(value) = to else { return is_former };

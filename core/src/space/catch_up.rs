@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::settings::Resource;
+use crate::model::settings::{Resource, Settings};
 use crate::model::{BrokerId, PartitionId};
 
 /// The reserve lasts this many seconds, in which the operator shortens a retention and Kafka applies that.
@@ -35,6 +35,10 @@ pub fn key(resource: &Resource) -> &'static str {
         Resource::Topic(_) => "follower.replication.throttled.replicas",
         Resource::Broker(_) | Resource::Cluster => "follower.replication.throttled.rate",
     }
+}
+
+pub fn values_of(settings: &BTreeMap<Resource, Settings>) -> Values {
+    settings.iter().filter_map(|(resource, it)| Some((resource.clone(), it.get(key(resource))?.clone()))).collect()
 }
 
 /// The edits before the start of `me`, which has these `replicas` and `free` bytes.

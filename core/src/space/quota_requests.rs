@@ -247,7 +247,7 @@ pub fn ends_batch(step: &Changes) -> bool {
 }
 
 /// The saved value of a quota that did not exist.
-const ABSENT: f64 = ((1_u64 << 41) + SIGN) as f64;
+pub(crate) const ABSENT: f64 = ((1_u64 << 41) + SIGN) as f64;
 
 fn lift(quotas: &Quotas) -> Vec<Changes> {
     let saved = saved(quotas);

@@ -5,6 +5,7 @@ pub mod command;
 pub mod compare;
 pub mod import;
 pub mod irreversible;
+pub mod lift;
 pub mod owner;
 pub mod procedure;
 pub mod reporting;

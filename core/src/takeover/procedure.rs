@@ -76,6 +76,9 @@ pub enum Effect {
     /// unless [`Effect::RemoveTemporary`] has.
     AwaitOld,
     ReleaseLock,
+    /// Tries to lift the brake and the throttles, if no other node runs kafka-node (`lift`). Only a signal is a
+    /// failure.
+    LiftLimits,
     DeleteRecord,
 }
 
@@ -154,7 +157,8 @@ impl Takeover {
         present.iter_mut().filter(is_disabled).for_each(|service| service.enable = None);
         let steps =
             if is_done { steps_beside_kafka_node(&present) } else { steps_to_kafka_node(&present, &facts.user) };
-        let way_back = with_steps(steps_to_old(&old), [Effect::AwaitOld, Effect::ReleaseLock, Effect::DeleteRecord]);
+        let end = [Effect::AwaitOld, Effect::ReleaseLock, Effect::LiftLimits, Effect::DeleteRecord];
+        let way_back = with_steps(steps_to_old(&old), end);
         let mut moved = old.clone();
         moved.iter_mut().filter_map(|service| service.ties.as_mut()).for_each(|ties| ties.stopped.clear());
         let update = (moved != old).then_some(Effect::UpdateRecord(moved));
@@ -250,6 +254,10 @@ impl fmt::Display for Problem {
                 f,
                 "interrupted by {signal}: the old services run, but this node still has the maintenance lock; to release it: kafka-node takeover --back"
             ),
+            (Failure::Interrupted(signal), Effect::LiftLimits) => write!(
+                f,
+                "interrupted by {signal}: the old services are in sync, but kafka-node's quota and throttles may still be set; to lift them: kafka-node takeover --back"
+            ),
             // The only other waits are those for the lock.
             (Failure::Interrupted(signal), _) => write!(f, "interrupted by {signal}: nothing was changed"),
             (Failure::Error(error), Effect::LockWhenSafe | Effect::TryLock | Effect::WriteRecord(_)) => {
@@ -264,7 +272,7 @@ impl fmt::Display for Problem {
                 f,
                 "a step failed, so the later steps were not run: {error}\n  help: fix the cause, then complete the takeover: kafka-node takeover; or return to the old services: kafka-node takeover --back"
             ),
-            (Failure::Error(error), Effect::ReleaseLock | Effect::DeleteRecord) => write!(
+            (Failure::Error(error), Effect::ReleaseLock | Effect::LiftLimits | Effect::DeleteRecord) => write!(
                 f,
                 "the old services are in sync, but releasing the maintenance lock or removing the record of the takeover failed: {error}\n  help: fix the cause, then run again: kafka-node takeover --back"
             ),

@@ -72,6 +72,8 @@ struct World {
     app_runs: bool,
     /// The record says that the takeover may have stopped the application.
     app_recorded: bool,
+    /// The cluster may have the brake or a throttle of this node's kafka-node.
+    has_limits: bool,
 }
 
 impl World {
@@ -94,6 +96,7 @@ impl World {
             self.runs[NEW][0] |= is_free(self, 0);
             self.runs[NEW][1] |= is_free(self, 1) && self.runs[NEW][0];
         }
+        self.has_limits |= self.supervisor;
         let [old, new] = self.runs;
         assert!(!(old[0] && new[0] || old[1] && new[1]), "a service runs twice: {self:?}");
         assert!((old[0] || new[0]) || !(old[1] || new[1]), "a broker without its ZooKeeper: {self:?}");
@@ -259,7 +262,9 @@ impl Site for Command {
                 assert!(world.in_sync, "the lock is released too early: {world:?}");
                 world.lock = false;
             }),
+            Effect::LiftLimits => self.attempt(&[CTRL_C], |it| it.world.has_limits = false),
             Effect::DeleteRecord => self.attempt(&[error()], |Command { world, .. }| {
+                assert!(!world.has_limits, "without the record, the way back cannot lift the limits: {world:?}");
                 assert!(!world.lock, "without the record, the way back cannot release the lock: {world:?}");
                 world.record = false;
             }),
@@ -389,6 +394,7 @@ fn explore(old: &[OldService], edit: impl Fn(usize, &mut Vec<Effect>)) -> usize 
         blocked: [false; 2],
         app_runs: true,
         app_recorded: false,
+        has_limits: false,
     };
     let (mut seen, mut open) = (BTreeSet::from([begin]), vec![begin]);
     while let Some(world) = open.pop() {
@@ -450,8 +456,9 @@ fn a_wrong_order_is_found_out() {
     // or after the broker's stop. The application and the last write of the record need not wait for kafka-node.
     assert_eq!(harmless(NEW), [1, 2, 4, 6, 10, 12]);
     // The record exists already. kafka-node may be disabled before or after its stop, and in the model it leaves no JVM
-    // to sweep. The application starts what it needs, and the cleaning up may be in any order.
-    assert_eq!(harmless(OLD), [1, 3, 4, 5, 8, 9, 10, 12, 13, 14]);
+    // to sweep. The application starts what it needs, and the cleaning up may be in any order. The limits do not
+    // depend on the lock.
+    assert_eq!(harmless(OLD), [1, 3, 4, 5, 8, 9, 10, 12, 13, 14, 16]);
 }
 
 #[test]

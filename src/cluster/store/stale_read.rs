@@ -26,7 +26,7 @@ pub(crate) struct StaleRead {
     pub presences: Result<LastPresences, StoreError>,
     pub(super) documents: Result<BTreeMap<&'static str, Document>, StoreError>,
     /// The brokers have replied that the topic of the documents does not exist.
-    pub(super) lacks_topic: bool,
+    pub(crate) lacks_topic: bool,
 }
 
 impl StaleRead {

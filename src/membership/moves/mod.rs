@@ -6,5 +6,5 @@ mod observe;
 
 pub use examination::examine;
 pub use kafka_node_core::membership::moves::*;
-pub use mover::{Mover, forget_broker};
+pub use mover::{Mover, forget_broker, restore};
 pub use observe::{observe, observe_for_plan};

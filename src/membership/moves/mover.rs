@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use crate::client::kafka::bootstrap::connect;
 use crate::client::kafka::broker::{BrokerClient, KafkaError};
 use crate::client::kafka::pool::{KeptClients, Lent};
 use crate::client::kafka::requests::Reason;
@@ -21,7 +22,9 @@ use crate::membership::placement::{Goal, MinInsync};
 use crate::model::{BrokerId, Moment};
 
 use super::observe::{Cluster, active_controller, ask_kept_controller, read, read_for_plan};
-use super::{Decision, Effect, Key, Meter, Mode, Moving, Observed, PlanLimit, Scope, Stalls, WHOLE_CLUSTER, decide};
+use super::{
+    Decision, Effect, Key, Meter, Mode, Moving, Observed, PlanLimit, Scope, Stalls, WHOLE_CLUSTER, decide, requests,
+};
 
 /// What one process remembers between rounds.
 #[derive(Default)]
@@ -129,6 +132,22 @@ pub async fn forget_broker(
         }
     }
     moving.saved.retain(|it| it.on != resource);
+    Ok(())
+}
+
+/// Gives settings the operator's values outside of a round. A refusal is no error, so the caller reads them back.
+pub async fn restore(
+    config: &Config,
+    store: &Store,
+    alterations: &[Alteration],
+    deadline: Deadline,
+) -> Result<(), String> {
+    let mut client = connect(config, deadline).await?;
+    let metadata = client.metadata(Some(&[]), deadline.left()).await.map_err(|error| error.to_string())?;
+    let mut cluster = Cluster { client, metadata, kept: KeptClients::default() };
+    for request in requests(alterations) {
+        cluster.perform(config, store, Effect::Restore(request)).await?;
+    }
     Ok(())
 }
 

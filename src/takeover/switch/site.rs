@@ -19,7 +19,9 @@ use crate::machine::programs::{Programs, SystemPrograms};
 use crate::model::Denial;
 use crate::report::ask;
 use crate::report::status::StatusReport;
+use crate::space::catch_up;
 use crate::supervisor::SAFETY_LIMIT;
+use crate::takeover::lift::lift;
 use crate::takeover::procedure::{Effect, Failure, Problem, Site};
 use crate::takeover::steps::UNIT;
 
@@ -133,6 +135,13 @@ impl<O: Operator> Site for Node<'_, O> {
                 Ok(())
             }),
             Effect::ReleaseLock => self.wait(async |store, _| release_lock(config, store).await),
+            Effect::LiftLimits => self.wait(async |store, operator| {
+                let config = &config.without_loopback_login();
+                if let Some(text) = lift(config, store).await.text(config) {
+                    operator.progress(&text);
+                }
+                Ok(())
+            }),
             Effect::DeleteRecord => delete_record(&config.paths.state_dir).map_err(Failure::Error),
         }
     }
@@ -236,7 +245,12 @@ fn in_sync(report: &StatusReport) -> bool {
 async fn await_old(config: &Config, operator: &mut impl Operator) {
     let config = &config.without_loopback_login();
     let (policy, mut shown) = (SafetyPolicy::of(config, false), String::new());
+    let mut may_be_throttled = config.this_node().roles.kafka;
     while let Some(waiting_for) = missing(&read_snapshot(config, CLUSTER_TIMEOUT).await, &policy) {
+        // With the throttle of a rescue the broker may never get in sync, and no other node ends that.
+        if may_be_throttled {
+            may_be_throttled = catch_up::end_in_quorum(config, Deadline::after(catch_up::LIMIT)).await.is_err();
+        }
         if waiting_for != shown {
             operator.progress(&waiting_for);
             shown = waiting_for;

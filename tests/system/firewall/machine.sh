@@ -76,7 +76,7 @@ stop() { kill $firewalld; wait $firewalld || :; }
 reload() { firewall-cmd --quiet --reload; }
 # What a removal of the package does.
 remove() {
-    sh -ec "stop() { :; }; systemctl() { :; }; . '$source/xtask/package/remove.sh'"
+    sh -ec "stop() { :; }; systemctl() { :; }; timeout() { :; }; . '$source/xtask/package/remove.sh'"
     rm /usr/lib/firewalld/services/kafka.xml /usr/lib/firewalld/services/zookeeper.xml
 }
 enable_ufw() {

@@ -28,7 +28,7 @@ pub use progress::Meter;
 pub use round_timing::{PlanLimit, RoundTiming, Scope, WHOLE_CLUSTER};
 pub use stalls::Stalls;
 pub use state::{Memory, Moving, Observed};
-pub use throttles::{DEFAULT_THROTTLE, Key, Saved, Values};
+pub use throttles::{DEFAULT_THROTTLE, Key, Saved, Values, requests};
 
 pub use crate::model::PartitionId;
 pub use crate::workflow::Round;

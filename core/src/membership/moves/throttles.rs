@@ -97,7 +97,7 @@ impl Saved {
     }
 
     /// Replaces a value of kafka-node in this copy of the settings by the operator's.
-    pub(super) fn undo(&self, settings: &mut Settings) {
+    pub(crate) fn undo(&self, settings: &mut Settings) {
         if settings.get(self.key.name()).is_some_and(|value| self.ours.contains(&checksum(value))) {
             settings.remove(self.key.name());
             settings.extend(self.theirs().map(|value| (self.key.name().to_owned(), value)));
@@ -227,7 +227,7 @@ pub(super) fn alterations(changes: Vec<(Resource, Key, Option<String>)>) -> Vec<
 }
 
 /// The alterations of each request: that of one broker, which only it accepts, or those of several topics.
-pub(super) fn requests(alterations: &[Alteration]) -> impl Iterator<Item = Vec<Alteration>> {
+pub fn requests(alterations: &[Alteration]) -> impl Iterator<Item = Vec<Alteration>> {
     let is_topic = |it: &Alteration| matches!(it.resource, Resource::Topic(_));
     let kinds = alterations.chunk_by(move |a, b| is_topic(a) && is_topic(b));
     kinds.flat_map(|it| it.chunks(TOPICS_AT_ONCE)).map(<[_]>::to_vec)

@@ -5,6 +5,7 @@
 
 mod batches;
 mod disks;
+mod leave;
 mod pastes;
 #[path = "../../../support/subcommands.rs"]
 #[allow(dead_code)] // `tests/functions` needs the other lists
@@ -195,7 +196,7 @@ impl Past {
         expect("orders read_uncommitted", "{aborted=10, committed=10, later=10, open=10}");
         expect("offsets", "[7, 13]");
         expect("large", "too large");
-        expect("quota", "throttled");
+        expect("quota slow", "throttled");
         for n in bed.nodes() {
             let (question, wanted) = self.stored.proof(n, n == *bed.nodes().end());
             expect(&question, wanted);

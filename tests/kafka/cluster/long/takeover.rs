@@ -12,7 +12,12 @@ use std::time::{Duration, Instant};
 
 use kafka_node::client::kafka::broker::BrokerClient;
 use kafka_node::client::kafka::requests::{KeyValue, NewTopic};
-use kafka_node::config::REPORT_ONLY;
+use kafka_node::client::kafka::settings::{Alteration, Resource};
+use kafka_node::config::{Config, REPORT_ONLY};
+use kafka_node::machine::deadline::Deadline;
+use kafka_node::model::BrokerId;
+use kafka_node::space::quota_requests::{Brake, Rate, steps};
+use kafka_node::space::quota_store::{self, Via};
 
 use super::past::{self, Meeting, Past};
 use crate::budget;
@@ -24,6 +29,8 @@ use crate::server_jvm::provided;
 const NET: &str = "127.0.191";
 const LIMIT: Duration = Duration::from_secs(20);
 const PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
+const RATE: &str = "follower.replication.throttled.rate";
+const LIFTED: &str = "lifted kafka-node's emergency quota (brake), and restored";
 /// The last line of the way back.
 const RETURNED: &str = "the node runs with the old services again, and is in sync";
 
@@ -125,9 +132,26 @@ impl Drop for Machine<'_> {
     }
 }
 
+#[tokio::main(flavor = "current_thread")]
+async fn brake_and_throttle_as_rescued(config: &Config) {
+    let values = [(RATE, Some("1048583".to_owned()))].into();
+    let alteration = [Alteration { resource: Resource::Broker(BrokerId(1)), values }];
+    BrokerClient::new(format!("{NET}.1:9092")).alter(&alteration, LIMIT).await.expect("a throttle");
+    let quotas = quota_store::read(config, Via::Quorum, Deadline::after(LIMIT)).await.expect("the quotas");
+    let brake = steps(&quotas, Brake::On(Rate::LOWEST), 1);
+    quota_store::write(config, Via::Quorum, &brake, Deadline::after(LIMIT), |_| false).await.expect("the brake");
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn is_throttled() -> bool {
+    let mut broker = BrokerClient::new(format!("{NET}.1:9092"));
+    let levels = broker.settings(&[Resource::Broker(BrokerId(1))], &[RATE], LIMIT).await.expect("the settings");
+    levels.iter().any(|it| it.broker.contains_key(RATE))
+}
+
 #[test]
 fn a_node_that_was_started_by_hand_is_taken_over_and_returns_with_its_records() {
-    budget::take(3, 130);
+    budget::take(3, 150);
     // kafka-node keeps the lock until the way back.
     let bed = Bed::new(NET, 1, JAVA_17, "[reboot]\nsettle = \"1h\"\n");
     let (mut machine, mut written) = (Machine::boot(&bed), Vec::new());
@@ -145,7 +169,10 @@ fn a_node_that_was_started_by_hand_is_taken_over_and_returns_with_its_records() 
 
     let refuses = bed.node_dir(1).join("refuses");
     fs::write(&refuses, "").expect("written");
-    machine.run("takeover --yes", 1, &["add --report-only", "kafka-node failed to start", RETURNED]);
+    // No supervisor runs in between, so only the way back can lift these.
+    brake_and_throttle_as_rescued(&bed.load(1).expect("valid"));
+    machine.run("takeover --yes", 1, &["add --report-only", "kafka-node failed to start", LIFTED, RETURNED]);
+    assert!(!is_throttled());
     machine.assert_side(false);
     machine.write_and_read(&mut written, "after a failed start");
     fs::remove_file(refuses).expect("removed");

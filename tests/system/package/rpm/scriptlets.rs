@@ -9,7 +9,7 @@ use std::process::Command;
 use super::{golden, query};
 
 /// Every command that a scriptlet may call. Others are missing, as on a machine without them.
-const COMMANDS: [&str; 21] = [
+const COMMANDS: [&str; 22] = [
     "chgrp",
     "cp",
     "firewall-cmd",
@@ -17,6 +17,7 @@ const COMMANDS: [&str; 21] = [
     "grep",
     "groupadd",
     "journalctl",
+    "kafka-node",
     "ln",
     "mkdir",
     "readlink",
@@ -96,6 +97,11 @@ const CASES: &[Case] = &[
     Case { name: "removal of a running node, no firewalld", runs: REMOVAL, answers: &["grep*) exit 2;;", DOWN] },
     Case { name: "removal, and a zone of firewalld has both services", runs: REMOVAL, answers: &[DOWN] },
     Case {
+        name: "removal, and the cluster does not respond",
+        runs: &[("preun", "0")],
+        answers: &["'kafka-node '*) exit 69;;", "grep*) exit 2;;", DOWN],
+    },
+    Case {
         name: "removal, and the unit cannot be stopped",
         runs: &[("preun", "0")],
         answers: &["'systemctl stop '*) exit 1;;", RUNS],
@@ -126,6 +132,7 @@ fn the_commands_of_install_upgrade_and_removal_are_the_golden_ones() {
 fn an_upgrade_reloads_and_never_stops_restarts_or_kills() {
     for case in CASES.iter().filter(|case| case.runs == UPGRADE) {
         let told = play(case);
+        assert!(!told.contains("lift-limits"), "{told}");
         for line in told.lines().filter(|line| line.contains("systemctl")) {
             let verb = line.trim().trim_start_matches("timeout 60 ").split_whitespace().nth(1).unwrap_or_default();
             let harmless = ["daemon-reload", "show", "is-active", "reload", "--version"].contains(&verb)

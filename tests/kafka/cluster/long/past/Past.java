@@ -63,7 +63,7 @@ public class Past {
             case "offsets" -> offsets();
             case "large" -> write(Map.of(), "months", 1, 0, 1, 30_000);
             case "large-for" -> writeThrough(Integer.parseInt(words[1]), Integer.parseInt(words[2]));
-            case "quota" -> quota();
+            case "quota" -> quota(words[1]);
             case "connect" -> connect(words[1], words[2]);
             case "connections" -> connections(words[1], words[2], Integer.parseInt(words[3]));
             case "abort" -> abort();
@@ -262,8 +262,8 @@ public class Past {
     }
 
     /** The reply says at once for how long the broker will not read from this client. */
-    static String quota() throws Exception {
-        Producer<String, String> producer = producer(Map.of("client.id", "slow", "enable.idempotence", "false"));
+    static String quota(String client) throws Exception {
+        Producer<String, String> producer = producer(Map.of("client.id", client, "enable.idempotence", "false"));
         try {
             send(producer, "throttled", 1, 0, 1, key -> "x".repeat(30_000));
             return producer.metrics().values().stream().anyMatch(it -> it.metricName().name().equals("produce-throttle-time-max") && (Double) it.metricValue() > 0) ? "throttled" : "not throttled";
