@@ -7,6 +7,7 @@ mod faults;
 mod java_clients;
 mod load;
 mod machines;
+mod relay;
 pub mod roll;
 mod scale;
 mod startup;

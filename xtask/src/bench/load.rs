@@ -18,13 +18,14 @@ use anyhow::{Context, Result, ensure};
 use nix::unistd::Uid;
 
 use super::java_clients::JavaClients;
+use super::relay::Relay;
 use super::{Figures, line, machines, spread};
 use crate::cluster::within;
 use crate::fetch::{self, Fetched};
 use crate::task::{KAFKA_4, Task};
 use crate::{cargo, files, process};
 use cells::{CELLS, Cell, Run};
-use network::{BROKERS, Network};
+use network::BROKERS;
 use pair::{Pair, Setup, Side};
 
 #[derive(Debug, Clone, clap::Args)]
@@ -85,7 +86,7 @@ pub fn run(task: &Task, options: &Options) -> Result<()> {
 }
 
 fn compare(task: &Task, options: &Options, binary: &Path, server: &Fetched, dir: &Path) -> Result<()> {
-    let network = &mut Network::create(dir)?;
+    let network = &network::create(dir)?;
     let trials = std::iter::once("").chain(options.trials.iter().map(String::as_str));
     let sides = Vec::from_iter([Side::Plain].into_iter().chain(trials.map(|trial| Side::KafkaNode { binary, trial })));
     let is_chosen = |cell: &Cell| options.only.is_empty() || options.only.iter().any(|name| name == cell.name);
@@ -119,7 +120,7 @@ fn compare(task: &Task, options: &Options, binary: &Path, server: &Fetched, dir:
 fn measure(
     side: Side<'_>,
     setup: Setup<'_>,
-    network: &mut Network,
+    network: &Relay,
     cells: &[Cell],
     mut report: impl FnMut(&'static str, Figures),
 ) -> Result<()> {

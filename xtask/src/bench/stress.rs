@@ -14,6 +14,8 @@ mod power_cut;
 mod restarts;
 mod sick_disk;
 mod situations;
+mod slow_cluster;
+mod slowness;
 mod table;
 mod trial;
 
@@ -32,7 +34,7 @@ use crate::files;
 use crate::process;
 use crate::task::{KAFKA, KAFKA_4, Task, check_interrupt, name};
 use nodes::{Layout, Nodes};
-use situations::{SITUATIONS, Situation};
+use situations::{Act, SITUATIONS, Situation};
 use table::Row;
 
 const PROGRAMS: [fetch::Program; 5] = [
@@ -201,7 +203,13 @@ impl Bench<'_> {
                 let mut nodes = Nodes::create(self.side, layout, setup, self.servers, dir)?;
                 let fits = |it: &Situation| it.layout(variant) == Some(layout) && it.setup == setup;
                 while let Some((situation, rest)) = left.split_first().filter(|(next, _)| fits(next)) {
-                    let measured = trial::measure(self, &mut nodes, situation);
+                    let measured = match situation.act {
+                        Act::Fault(act) => trial::measure(self, &mut nodes, situation, act),
+                        Act::SlowCluster => {
+                            let limit = situation.time(self.options.short);
+                            slow_cluster::measure(&mut nodes, situation.name, limit).map(|row| (row, false))
+                        }
+                    };
                     let (row, healthy) = measured.with_context(|| format!("run {} under {side}", situation.name))?;
                     self.task.print(format!("stress: {side}: {row}"));
                     row.write(&mut rows)?;

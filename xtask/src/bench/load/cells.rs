@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::network::{self, Network};
+use super::network;
 use super::pair::Pair;
 use crate::bench::Figures;
 use crate::bench::java_clients::JavaClients;
+use crate::bench::relay::Relay;
 use crate::task::check_interrupt;
 
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +52,7 @@ pub const CELLS: [Cell; 8] = [
 
 /// One side, while it runs.
 pub struct Run<'a> {
-    pub network: &'a mut Network,
+    pub network: &'a Relay,
     pub pair: &'a Pair,
     pub clients: JavaClients,
 }

@@ -12,6 +12,7 @@ use nix::libc::{SIGHUP, SIGINT, SIGPIPE, SIGTERM};
 use nix::sys::signal::Signal;
 
 use super::machines::{self, BRIDGE, NAMES};
+use super::slowness::{Slowing, Slowness};
 use super::{Side, tls};
 use crate::bench::disk::Disk;
 use crate::bench::{RESTART, stock};
@@ -75,13 +76,15 @@ pub enum Setup {
     OneDisk,
     /// kafka-node stops a broker whose disk is slow, which by default it only reports.
     TakesOut,
+    /// The machines are slow before anything starts on them.
+    Slow(Slowness),
 }
 
 impl Setup {
     /// The directory of these two, below that of the node.
     fn state_prefix(self) -> &'static str {
         match self {
-            Setup::Default | Setup::TakesOut => "",
+            Setup::Default | Setup::TakesOut | Setup::Slow(_) => "",
             Setup::OneDisk => "disk/",
         }
     }
@@ -97,6 +100,7 @@ pub struct Nodes<'a> {
     pub disks: Vec<Disk>,
     /// In the order of their start.
     units: Vec<Unit>,
+    slowing: Option<Slowing>,
 }
 
 /// A running ZooKeeper server, controller or broker of a node.
@@ -164,7 +168,8 @@ impl Unit {
 impl<'a> Nodes<'a> {
     pub fn create(side: &'a Side, layout: Layout, setup: Setup, fetched: &Fetched, dir: &'a Path) -> Result<Self> {
         let disks = NAMES.iter().map(|name| Disk::create(&dir.join(name))).collect::<Result<_>>()?;
-        let mut nodes = Self { side, layout, setup, dir, disks, units: Vec::new() };
+        let slowing = if let Setup::Slow(slowness) = setup { Some(Slowing::begin(slowness, dir)?) } else { None };
+        let mut nodes = Self { side, layout, setup, dir, disks, units: Vec::new(), slowing };
         if layout == Layout::Tls {
             tls::create(dir)?;
         }
@@ -180,7 +185,8 @@ impl<'a> Nodes<'a> {
         });
         for (n, units) in units.collect::<Result<Vec<_>>>()?.into_iter().enumerate() {
             for (name, words) in units {
-                let words = [machines::enter(n).to_vec(), words].concat();
+                let slowed = nodes.slowing.as_ref().map(|slowing| slowing.enter(n)).unwrap_or_default();
+                let words = [slowed, machines::enter(n).to_vec(), words].concat();
                 nodes.launch(Some(n), &format!("{}-{name}", NAMES[n]), words)?;
             }
         }
@@ -401,6 +407,11 @@ heap = "{heap}"
         Ok(())
     }
 
+    /// Takes the speed from the machines of [`Setup::Slow`], or gives it back.
+    pub fn set_slow(&self, is_slow: bool) -> Result<()> {
+        self.slowing.as_ref().context("slow down these machines")?.set(is_slow)
+    }
+
     /// A slow disk is slow for every process of its node, also for the one that probes it.
     pub fn slow_down(&mut self, n: usize, writes: u32) -> Result<()> {
         let processes = self.processes(n);
@@ -438,7 +449,7 @@ heap = "{heap}"
     pub fn ask(&self, n: usize, words: &[&str]) -> Result<Option<CommandOutput>> {
         let Side::KafkaNode(binary) = self.side else { return Ok(None) };
         let mut command = Command::new("timeout");
-        command.arg("20").args(machines::enter(n)).arg(binary).arg("--config").arg(self.dir.join("kafka-node.toml"));
+        command.arg("60").args(machines::enter(n)).arg(binary).arg("--config").arg(self.dir.join("kafka-node.toml"));
         process::capture(command.args(["--node", NAMES[n]]).args(words)).map(Some)
     }
 

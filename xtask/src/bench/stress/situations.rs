@@ -17,6 +17,7 @@ use super::outages::{cut_link, dead_leader, dead_machine};
 use super::power_cut::power_cut;
 use super::restarts::{certificate, dead_name, full_disk, hung_stop, late_secret, member_disk, spinning_stop};
 use super::sick_disk::sick_disk;
+use super::slowness::Slowness;
 use super::trial::Trial;
 use crate::cluster::wire::{self, requests};
 use crate::cluster::{HEALTHY_LIMIT, Variant};
@@ -50,7 +51,17 @@ pub struct Situation {
     /// The settings of the producer whose writes are measured.
     pub producer: &'static str,
     pub setup: Setup,
-    pub act: fn(&mut Trial<'_, '_>) -> Result<()>,
+    pub act: Act,
+}
+
+pub type Fault = fn(&mut Trial<'_, '_>) -> Result<()>;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Act {
+    /// It hits a healthy cluster under load.
+    Fault(Fault),
+    /// The steps of [`super::slow_cluster`]. The situation's time is the limit of each.
+    SlowCluster,
 }
 
 const BOTH: &[Layout] = &[Layout::ZooKeeper, Layout::Kraft, Layout::Combined];
@@ -61,10 +72,12 @@ const TLS: &[Layout] = &[Layout::Tls];
 /// After these times a start or a stop counts as one that never ends.
 const START: (u64, u64) = (45, 30);
 const STOP: (u64, u64) = (130, 115);
+const LATE: (u64, u64) = (240, 120);
+const STARVED: (u64, u64) = (600, 300);
 
 /// All situations in the order in which they run. kafka-node acts on a node only twice an hour, so the pauses hit one
 /// node and the disks another.
-pub const SITUATIONS: [Situation; 24] = [
+pub const SITUATIONS: [Situation; 28] = [
     // It is first because it needs a new cluster: every producer counts from 0, so older records would hide a loss.
     situation("dead-disk", "all nodes are killed, one with an empty disk is up first", BOTH, (180, 120), dead_disk),
     Situation {
@@ -98,6 +111,10 @@ pub const SITUATIONS: [Situation; 24] = [
         setup: Setup::TakesOut,
         ..situation("sick-disk", "a disk with 5 writes a second, and take-out acts", BOTH, (60, 45), sick_disk)
     },
+    slow("slow-0.6s", "each reply between nodes is 0.6 s late", Slowness::Late(Duration::from_millis(600)), LATE),
+    slow("slow-2s", "each reply between nodes is 2 s late", Slowness::Late(Duration::from_secs(2)), LATE),
+    slow("slow-5s", "each reply between nodes is 5 s late", Slowness::Late(Duration::from_secs(5)), LATE),
+    slow("starved", "each node has a tenth of a processor", Slowness::Starved, STARVED),
     situation("max-connections", "a broker at max.connections, external ensemble", EXTERNAL, (60, 45), max_connections),
     situation("split", "two sites lose their link, external ensemble", EXTERNAL, (60, 30), split),
     situation("certificate", "starts after ZooKeeper got a key of P-521", TLS, START, certificate),
@@ -108,9 +125,14 @@ const fn situation(
     title: &'static str,
     layouts: &'static [Layout],
     seconds: (u64, u64),
-    act: fn(&mut Trial<'_, '_>) -> Result<()>,
+    act: Fault,
 ) -> Situation {
-    Situation { name, title, layouts, seconds, producer: IMPATIENT, setup: Setup::Default, act }
+    Situation { name, title, layouts, seconds, producer: IMPATIENT, setup: Setup::Default, act: Act::Fault(act) }
+}
+
+const fn slow(name: &'static str, title: &'static str, slowness: Slowness, seconds: (u64, u64)) -> Situation {
+    let setup = Setup::Slow(slowness);
+    Situation { name, title, layouts: BOTH, seconds, producer: PLAIN, setup, act: Act::SlowCluster }
 }
 
 impl Situation {

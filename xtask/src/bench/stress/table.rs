@@ -2,11 +2,15 @@
 
 use std::fmt;
 use std::io::Write;
+use std::path::Path;
 
 use anyhow::Result;
 use serde_json::{Value, json};
 
-#[derive(Debug, Clone, PartialEq)]
+/// The maximum number of characters that a note quotes from kafka-node.
+const QUOTED: usize = 240;
+
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Row {
     pub situation: String,
     /// The longest write gap of a partition in seconds. `None` if the situation ends without a recovery.
@@ -50,6 +54,13 @@ impl fmt::Display for Row {
         write!(f, "{situation}: write gap {}, failed sends {failed}, JVM restarts {restarts}, ", self.gap_text())?;
         write!(f, "leader changes {leader_changes}{}{note}", if note.is_empty() { "" } else { "; " })
     }
+}
+
+/// Shortens a message of kafka-node for a note. `dir` has the cluster.
+pub fn quote(message: &str, dir: &Path) -> String {
+    let message = message.replace(&dir.display().to_string(), "");
+    let cut = if message.chars().count() > QUOTED { " .." } else { "" };
+    format!("\"{}{cut}\"", message.chars().take(QUOTED).collect::<String>())
 }
 
 /// A figure that was not measured.

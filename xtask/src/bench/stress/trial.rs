@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use super::Bench;
 use super::machines::{ADDRESSES, NAMES};
 use super::nodes::{Jvm, Layout, Nodes};
-use super::situations::Situation;
-use super::table::Row;
+use super::situations::{Fault, Situation};
+use super::table::{Row, quote};
 use crate::bench::java_clients::JavaClients;
 use crate::bench::stock::FIRST_CONTROLLER;
 use crate::cluster::wire::quorum::Quorum;
@@ -26,8 +26,6 @@ const METADATA_INTERVAL: Duration = Duration::from_millis(200);
 const JVM_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time for a cluster to become healthy after a situation.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(45);
-/// The maximum number of characters that a note quotes from kafka-node.
-const QUOTED: usize = 240;
 
 /// A situation while it is measured. Nodes are given by their index.
 pub struct Trial<'a, 'n> {
@@ -63,7 +61,7 @@ pub struct Trial<'a, 'n> {
 }
 
 /// Returns the result, and whether the cluster is healthy again.
-pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -> Result<(Row, bool)> {
+pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation, act: Fault) -> Result<(Row, bool)> {
     let prepared = wait_until(Instant::now() + HEALTHY_LIMIT, "a healthy cluster", || prepare(nodes));
     let (witness, metadata) = prepared.map_err(|failure| anyhow!("{failure:#}\n{}", nodes.diagnostics()))?;
     let tools = Tools::new(bench.task, bench.clients, nodes.dir, &ADDRESSES)?;
@@ -90,7 +88,7 @@ pub fn measure(bench: Bench<'_>, nodes: &mut Nodes<'_>, situation: &Situation) -
         taken_out: BTreeSet::new(),
     };
     let before = trial.jvms.clone();
-    (situation.act)(&mut trial)?;
+    act(&mut trial)?;
     let healthy = !trial.is_final && trial.recover()?;
     trial.jvms.extend(trial.nodes.jvms());
     if !trial.stops_nodes {
@@ -283,9 +281,7 @@ impl Trial<'_, '_> {
 
     /// Shortens a message of kafka-node for a note.
     pub fn quote(&self, message: &str) -> String {
-        let message = message.replace(&self.nodes.dir.display().to_string(), "");
-        let cut = if message.chars().count() > QUOTED { " .." } else { "" };
-        format!("\"{}{cut}\"", message.chars().take(QUOTED).collect::<String>())
+        quote(message, self.nodes.dir)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::records::{self, Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
-use super::{call, connect, text, topic_name};
+use super::{Broker, call, connect, text, topic_name};
 use crate::task::now;
 
 /// The milliseconds that a controller may take to accept thousands of moves.
@@ -29,7 +29,14 @@ const WAIT: i32 = 800;
 /// Creates a topic with one partition. Returns `true` if the controller acknowledged this change of metadata.
 pub fn create_topic(address: Ipv4Addr, name: &str) -> Result<bool> {
     let topic = CreatableTopic::default().with_num_partitions(1).with_replication_factor(1);
-    create(address, topic.with_name(topic_name(name)), 1000)
+    Ok(create(&address, topic.with_name(topic_name(name)), 1000)? == 0)
+}
+
+/// Creates a topic with one partition on three brokers, of which two must have each record. Returns the error code.
+pub fn create_replicated(broker: &dyn Broker, name: &str, wait: Duration) -> Result<i16> {
+    let setting = CreatableTopicConfig::default().with_name(text("min.insync.replicas")).with_value(Some(text("2")));
+    let topic = CreatableTopic::default().with_num_partitions(1).with_replication_factor(3).with_configs(vec![setting]);
+    create(broker, topic.with_name(topic_name(name)), wait.as_millis().try_into()?)
 }
 
 /// Asks for a topic with these replicas of each partition, and one setting. The metadata shows the result.
@@ -41,13 +48,13 @@ pub fn create_assigned(address: Ipv4Addr, name: &str, replicas: &[Vec<i32>], set
     // The assignment gives the numbers of partitions and replicas.
     let topic = CreatableTopic::default().with_num_partitions(-1).with_replication_factor(-1);
     let topic = topic.with_name(topic_name(name)).with_assignments(assignments.collect()).with_configs(vec![setting]);
-    create(address, topic, WAIT).map(drop)
+    create(&address, topic, WAIT).map(drop)
 }
 
-fn create(address: Ipv4Addr, topic: CreatableTopic, wait: i32) -> Result<bool> {
+fn create(broker: &dyn Broker, topic: CreatableTopic, wait: i32) -> Result<i16> {
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(wait);
-    let response: CreateTopicsResponse = call(&address, ApiKey::CreateTopics, 2, &request)?;
-    Ok(response.topics.iter().any(|topic| topic.error_code == 0))
+    let response: CreateTopicsResponse = call(broker, ApiKey::CreateTopics, 2, &request)?;
+    Ok(response.topics.first().context("find the topic in the response")?.error_code)
 }
 
 /// Asks for the deletion of a topic. The metadata shows the result.
@@ -84,6 +91,15 @@ pub fn reassign(address: Ipv4Addr, layout: &Layout) -> Result<i16> {
 
 /// Writes a record of 1 kB to partition 0 with acks=1. Returns `true` if the broker acknowledged it.
 pub fn produce(stream: &mut TcpStream, topic: &str) -> Result<bool> {
+    send_record(stream, topic, ProduceRequest::default().with_acks(1).with_timeout_ms(WAIT))
+}
+
+/// The same with acks=all.
+pub fn produce_to_all(broker: &dyn Broker, topic: &str, wait: Duration) -> Result<bool> {
+    send_record(broker, topic, ProduceRequest::default().with_acks(-1).with_timeout_ms(wait.as_millis().try_into()?))
+}
+
+fn send_record(broker: &dyn Broker, topic: &str, request: ProduceRequest) -> Result<bool> {
     let record = Record {
         transactional: false,
         control: false,
@@ -103,8 +119,7 @@ pub fn produce(stream: &mut TcpStream, topic: &str) -> Result<bool> {
     RecordBatchEncoder::encode(&mut batch, [&record], &options)?;
     let partition = PartitionProduceData::default().with_records(Some(batch.into()));
     let topic = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
-    let request = ProduceRequest::default().with_acks(1).with_timeout_ms(WAIT).with_topic_data(vec![topic]);
-    let response: ProduceResponse = call(stream, ApiKey::Produce, 3, &request)?;
+    let response: ProduceResponse = call(broker, ApiKey::Produce, 3, &request.with_topic_data(vec![topic]))?;
     Ok(response.responses.iter().flat_map(|topic| &topic.partition_responses).any(|it| it.error_code == 0))
 }
 
