@@ -6,7 +6,8 @@
 //!
 //! # Invariants
 //! - An order that existed at this supervisor's first read is not followed.
-//! - Nor is one that is read after a gap of [`ORDER_FRESH`], or first read after another node has started since.
+//! - Nor is one that is first read after another node has started since.
+//! - One that is read after a gap of [`ORDER_FRESH`] is followed only if other nodes keep stopping for [`STOP_PROOF`].
 
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ use super::stop::After;
 
 /// A node that has missed an order leaves it stored for this long, because the others may still be reading it.
 const MISSED_ORDER_STAYS: Duration = Duration::from_secs(60);
+/// A node that stops without a quorum leaves a presence that says so. That expires within this time after the cluster's
+/// next start, so a later one is that of a node that still stops.
+const STOP_PROOF: Duration = Duration::from_secs(30);
 
 /// What this node has read of the order. Each order has a number of its own.
 #[derive(Debug, Default)]
@@ -38,6 +42,8 @@ enum Standing {
     Older,
     /// It was read too late, at this moment.
     Missed(Moment),
+    /// It was read after a gap, and other nodes seem to have been stopping for it since this moment.
+    Unproven(Moment),
     /// It was read in time, but does not bind this node so far.
     Unbinding,
     /// In KRaft mode the node follows it at the next read: a node that stops sooner may break the quorum before the
@@ -77,11 +83,16 @@ impl Supervisor {
         let is_going_down = matches!(self.leaving, Leaving::Asking(_) | Leaving::Stopping(_));
         // With ZooKeeper the servers wait until the other nodes have read the order.
         let reads_twice = self.out.policy.quorum == Role::Controller && !is_going_down;
+        let others_stop = is_bound && !has_one_started(shared) && shared.witnesses.iter().any(|it| it.is_stopping);
         let standing = match before {
             None if is_first_read => Standing::Older,
             Some(settled @ (Standing::Older | Standing::Missed(_) | Standing::Due)) => settled,
             // It was read in time, so the nodes that have read it sooner are stopping.
             Some(Standing::ReadOnce) if is_bound && !has_gap => Standing::Due,
+            None | Some(Standing::Unproven(_)) if has_gap && others_stop => Standing::Unproven(now),
+            Some(Standing::Unproven(_)) if !others_stop => Standing::Missed(now),
+            Some(Standing::Unproven(since)) if now.since(since) < STOP_PROOF => Standing::Unproven(since),
+            Some(Standing::Unproven(_)) => Standing::Due,
             None | Some(Standing::Unbinding | Standing::ReadOnce) if is_late => Standing::Missed(now),
             None | Some(Standing::Unbinding | Standing::ReadOnce) if !is_bound => Standing::Unbinding,
             None | Some(Standing::Unbinding) if reads_twice => Standing::ReadOnce,
@@ -102,9 +113,10 @@ impl Supervisor {
                 }
                 now.since(at) >= MISSED_ORDER_STAYS
             }
-            Standing::Unbinding => false,
+            Standing::Unproven(_) | Standing::Unbinding => false,
             Standing::ReadOnce | Standing::Due => {
-                if matches!(before, None | Some(Standing::Unbinding)) && self.can_follow_order() {
+                if matches!(before, None | Some(Standing::Unproven(_) | Standing::Unbinding)) && self.can_follow_order()
+                {
                     self.out.say(Notice::ClusterStop { text: order.text.clone() });
                 }
                 if standing == Standing::Due && before != Some(Standing::Due) {

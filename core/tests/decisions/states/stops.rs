@@ -457,6 +457,31 @@ fn an_order_to_stop_all_nodes_is_not_followed_if_the_cluster_may_have_started_ag
 }
 
 #[test]
+fn after_a_gap_an_order_to_stop_all_nodes_is_followed_only_if_another_node_keeps_stopping() {
+    let stopping = Witness { is_stopping: true, ..other("kafkanode2") };
+    let started = Witness { started_after_stop: Some(7), ..other("kafkanode3") };
+    // The presence of a node that has stopped without a quorum outlasts the next start for some seconds.
+    for (later, stops) in
+        [(vec![stopping.clone()], true), (Vec::new(), false), (vec![stopping.clone(), started], false)]
+    {
+        let mut driver = Driver::new(Roles::BOTH);
+        serve(&mut driver);
+        driver.reads(RollTask::Rest);
+        driver.works(40, &SystemOutcome::Staying);
+        for _ in 0..3 {
+            driver.reads_beside(RollTask::Rest, order(), vec![stopping.clone()]);
+            driver.works(6, &SystemOutcome::Staying);
+        }
+        for _ in 0..3 {
+            assert!(!driver.ends(Role::Kafka), "{later:?}");
+            driver.reads_beside(RollTask::Rest, order(), later.clone());
+            driver.works(6, &SystemOutcome::Staying);
+        }
+        assert_eq!(driver.ends(Role::Kafka), stops, "{later:?}");
+    }
+}
+
+#[test]
 fn in_a_stop_of_all_nodes_zookeeper_waits_for_those_that_need_it_but_not_forever() {
     let stopping = |node| Witness { is_stopping: true, ..other(node) };
     for (witness, waits) in
