@@ -1,7 +1,7 @@
 //! Fencing: the supervisor closes the ZooKeeper session of a broker that is gone. Other brokers then take over its
 //! partitions at once, and its next start does not fail with NodeExists. Without fencing, both wait until the session
 //! expires (18 s by default). In KRaft mode the supervisor tells a controller that the broker is gone. "Session" then
-//! means the epoch of the broker's registration, which expires after 5 s.
+//! means the epoch of the broker's registration, which expires after 9 s.
 //! `node` (a crash, or a signal from outside), `suspicion` (a hang or a stalled disk) and `machines` or `fetches` (a
 //! dead machine) add the sessions to close.
 //!
@@ -31,7 +31,7 @@ use crate::model::{FenceOutcome, FencedBroker, Moment, Notice, Role, RunId, Sess
 
 use super::event::{Action, Probe};
 use super::fetches::FetchReport;
-use super::policy::{FENCE_AGAIN, FENCE_EAGER, LEFT_OPEN_FOR};
+use super::policy::{FENCE_AGAIN, FENCE_EAGER, LEFT_OPEN_FOR, RENEW_FOR};
 use super::poll_timer::PollTimer;
 use super::service::Context;
 
@@ -68,8 +68,12 @@ enum Treatment {
         span: Duration,
         first: Option<Moment>,
     },
-    /// Until this time, the session is closed as soon as all brokers run.
-    LeaveOpen(Moment),
+    /// `until` then, the session is closed once all brokers run. The others that were left open are closed at that same
+    /// moment, so one that was renewed for longer keeps its `lead`.
+    LeaveOpen {
+        until: Moment,
+        lead: Duration,
+    },
 }
 
 impl Fencing {
@@ -170,7 +174,7 @@ impl Fencing {
             out.probe(match entry.treatment {
                 Treatment::Close => Probe::Fence { ask, session, exited, of: entry.whose.other_node().cloned() },
                 Treatment::Renew { .. } => Probe::Renew { ask, session },
-                Treatment::LeaveOpen(_) => Probe::Fetches { ask },
+                Treatment::LeaveOpen { .. } => Probe::Fetches { ask },
             });
         }
     }
@@ -200,7 +204,8 @@ impl Fencing {
             if now.since(*first.get_or_insert(now)) < *span {
                 self.timer.schedule(now + FENCE_AGAIN);
             } else {
-                entry.treatment = Treatment::LeaveOpen(now + LEFT_OPEN_FOR);
+                let lead = span.saturating_sub(RENEW_FOR);
+                entry.treatment = Treatment::LeaveOpen { until: now + LEFT_OPEN_FOR, lead };
             }
             return;
         }
@@ -219,9 +224,10 @@ impl Fencing {
         }
         self.timer.schedule(now);
         let Some(entry) = self.pending.iter_mut().find(|entry| Some(entry.session) == self.asked) else { return };
-        let Treatment::LeaveOpen(until) = entry.treatment else { return };
+        let Treatment::LeaveOpen { until, lead } = entry.treatment else { return };
         if report.is_some_and(|report| report.brokers.iter().all(|(_, last_fetch)| last_fetch.is_some())) {
             entry.treatment = Treatment::Close;
+            self.timer.schedule(now + lead);
         } else if now < until {
             self.timer.schedule(now + FENCE_AGAIN / 2);
         } else {
