@@ -21,6 +21,7 @@ use std::time::Duration;
 use kafka_node_core::node::Removal;
 use kafka_node_core::space::look::Look;
 use kafka_node_core::space::watch::Change;
+use kafka_node_core::supervisor::limits;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +45,7 @@ use crate::workflow::worker::Outcome;
 use crate::write_back::aftermath;
 use crate::write_back::cut::Aftermath;
 
-use super::shared_documents::{SharedReply, SharedRequest, TOPIC_LIMIT};
+use super::shared_documents::{SharedReply, SharedRequest};
 
 /// The hidden command of the child.
 const COMMAND: &str = "child";
@@ -126,11 +127,10 @@ impl Request {
     pub fn limit(&self) -> Duration {
         match self {
             Request::Safety { limit, .. } => *limit,
-            // The answer about the restart token is valid only for two seconds after the request.
-            Request::Shared { request: SharedRequest::Token { .. }, .. } => Duration::from_millis(1500),
-            Request::Shared { .. } => TOPIC_LIMIT,
-            // With the margin, less than the time after which the supervisor takes the answer for lost.
-            Request::Failover(_) | Request::Takeover(..) | Request::Others(_) => Duration::from_secs(8),
+            Request::Shared { request: SharedRequest::Token { .. }, .. } => limits::TOKEN,
+            Request::Shared { .. } | Request::Failover(_) | Request::Takeover(..) | Request::Others(_) => {
+                limits::SLOW_REQUEST
+            }
             Request::DiskTrial(..) => disk_trial::LIMIT,
             // If partitions are left after this time, the supervisor asks again.
             Request::Elect(_) => Duration::from_secs(6),

@@ -90,6 +90,7 @@ pub struct Probes {
     pub disks: Disks,
     probed: Arc<Lock<disks::Directories>>,
     awaited_turn: Arc<Lock<Option<Instant>>>,
+    was_exchange_slow: Arc<AtomicBool>,
     last_holder: Arc<Lock<LastHolder>>,
     pub directories: FailedDirectories,
     response_times: Arc<Lock<Vec<ResponseTimes>>>,
@@ -141,6 +142,7 @@ impl Probes {
             disks: Disks::default(),
             probed: Arc::default(),
             awaited_turn: Arc::default(),
+            was_exchange_slow: Arc::default(),
             last_holder: Arc::default(),
             response_times: Arc::new(Lock::new(
                 [config.quorum(), Role::Kafka]
@@ -322,6 +324,7 @@ impl Probes {
             upgrade: Arc::clone(&self.upgrade),
             change: Arc::clone(&self.change),
             awaited_turn: Arc::clone(&self.awaited_turn),
+            was_exchange_slow: Arc::clone(&self.was_exchange_slow),
             last_holder: Arc::clone(&self.last_holder),
         }
     }

@@ -10,9 +10,11 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use kafka_node_core::supervisor::limits;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -43,8 +45,11 @@ use super::event_loop::{Before, SuccessorCheck};
 use super::facts::restarts_unchanged;
 use super::follower::Follower;
 
-/// The time limit of a request to the topic.
-pub(super) const TOPIC_LIMIT: Duration = Duration::from_secs(4);
+/// The time limit of the supervisor's exchange with the topic. It is short, because the leader's machine may be dead.
+/// An exchange after one that took half of it has more: with new connections it needs some twelve round trips.
+const EXCHANGE_LIMIT: Duration = Duration::from_secs(4);
+/// How long an exchange may overrun its limit.
+const MARGIN: Duration = Duration::from_secs(1);
 /// The maximum number of attempts to send a notification from a child, and the delay between them.
 const NOTIFY_TRIES: u32 = 10;
 const NOTIFY_PAUSE: Duration = Duration::from_secs(3);
@@ -115,6 +120,8 @@ pub(super) struct SharedDocuments {
     pub change: Arc<Follower<ChangeSeen>>,
     /// Set while this node waits for its turn by the clock to fence its broker: until when that turn is expected.
     pub awaited_turn: Arc<Mutex<Option<Instant>>>,
+    /// Whether the last exchange with the topic was slow, with or without success.
+    pub was_exchange_slow: Arc<AtomicBool>,
     pub last_holder: Arc<Mutex<LastHolder>>,
 }
 
@@ -258,10 +265,14 @@ impl SharedDocuments {
             }
         }
         if let (Some(store), SharedRequest::Exchange(_)) = (&self.topic, &request) {
-            let sent = request.send(store, &self.plan.config, self.identity.as_deref(), TOPIC_LIMIT);
-            let reply = timeout(PROBE_LIMIT, sent).await.map_err(|_| "no response in time".to_owned())?;
+            let begun = Instant::now();
+            let limit =
+                if self.was_exchange_slow.load(Ordering::Relaxed) { limits::SLOW_REQUEST } else { EXCHANGE_LIMIT };
+            let reply =
+                timeout(limit + MARGIN, request.send(store, &self.plan.config, self.identity.as_deref(), limit)).await;
+            self.was_exchange_slow.store(begun.elapsed() >= EXCHANGE_LIMIT / 2, Ordering::Relaxed);
             self.child.remember(store.brokers());
-            return reply;
+            return reply.map_err(|_| "no response in time".to_owned())?;
         }
         let life = self.identity.as_ref().map(|identity| identity.life.clone()).unwrap_or_default();
         let child = self.child.clone();

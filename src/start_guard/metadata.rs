@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_node_core::supervisor::limits;
 use kafka_protocol::records::RecordBatchDecoder;
 
 use crate::client::connection::parallel::in_parallel;
@@ -28,12 +29,9 @@ use super::patience::Patience;
 use super::segments;
 use super::start::ClusterView;
 
-/// The start of a combined JVM waits this long for a controller whose machine is down.
-const LEADER_LIMIT: Duration = Duration::from_secs(1);
-
 /// The first handshake also decrypts the key stores.
 pub(super) fn leader_limit(config: &Config) -> Duration {
-    if config.controller.listener.has_tls() { LEADER_LIMIT * 2 } else { LEADER_LIMIT }
+    if config.controller.listener.has_tls() { limits::LEADER_BEFORE_START * 2 } else { limits::LEADER_BEFORE_START }
 }
 
 /// The copy in `directory`; `None` if there is none. It ends at the first damaged batch, as it will after Kafka's
@@ -156,7 +154,7 @@ impl Quorum {
         let requests = followers.iter().map(|follower| {
             let cluster_id = self.log.cluster_id.clone();
             let mut log = MetadataLog { client: follower.client(), cluster_id, epoch: *epoch, snapshot: None };
-            async move { log.is_in_epoch(LEADER_LIMIT * 3).await }
+            async move { log.is_in_epoch(limits::LEADER_BEFORE_START * 3).await }
         });
         let agreeing = in_parallel(requests).await.iter().filter(|reply| matches!(reply, Some(Ok(true)))).count();
         // A leader that removes itself from a dynamic quorum has no vote.
@@ -246,7 +244,7 @@ pub(super) async fn resign(config: &Config, empty: i32) {
     for other in Controller::all(config).iter().filter(|controller| controller.id != empty) {
         let cluster_id = config.cluster_id().unwrap_or_default().to_owned();
         let mut log = MetadataLog { client: other.client(), cluster_id, epoch: 0, snapshot: None };
-        let _ = log.forget_leader(empty, LEADER_LIMIT * 3).await;
+        let _ = log.forget_leader(empty, limits::LEADER_BEFORE_START * 3).await;
     }
 }
 

@@ -112,8 +112,7 @@ impl Limits {
             let reply = self.await_reply(&controller.address, quorum::probe(&controller, self.beyond())).await;
             (reply.unwrap_or(ControllerOutcome::TimedOut), controller)
         };
-        let patient = controllers.iter().map(|controller| controller.with_turn_limit(self.beyond()));
-        let mut requests = JoinSet::from_iter(patient.map(|controller| ask(controller, Duration::ZERO)));
+        let mut requests = JoinSet::from_iter(controllers.iter().map(|it| ask(it.clone(), Duration::ZERO)));
         let (mut outcomes, mut until) = (BTreeMap::new(), self.reply);
         while outcomes.len() < controllers.len()
             && let Ok(Some(Ok((outcome, controller)))) = timeout_at(until.into(), requests.join_next()).await

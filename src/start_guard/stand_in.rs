@@ -29,13 +29,13 @@ use crate::security::node_proof::{Direction, Nonce, Seal, Talk, nonce};
 
 /// How long the listener waits for the first byte or the end of a connection.
 const READ_LIMIT: Duration = Duration::from_millis(200);
-/// For a connection in all. So a proven message is never older than this.
-const TALK_LIMIT: Duration = Duration::from_secs(2);
+/// For a connection in all, which has one round trip. So a proven message is never older than this.
+const TALK_LIMIT: Duration = Duration::from_secs(10);
 /// After an error, such as a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 /// One more closes the oldest.
 const MOST_CONNECTIONS: usize = 128;
-const LONGEST_REQUEST: u64 = 1024;
+const LONGEST_REQUEST: usize = 1024;
 
 /// What a connection has sent. A question has no bytes.
 #[derive(Clone, Copy)]
@@ -106,7 +106,7 @@ async fn serve(socket: net::TcpListener, seal: Option<Seal>, reply: Arc<Reply>) 
 }
 
 async fn answer(mut stream: TcpStream, seal: Option<Seal>, reply: Arc<Reply>) -> Option<()> {
-    let mut first = [0; 64];
+    let mut first = [0; LONGEST_REQUEST];
     let length = timeout(READ_LIMIT, stream.read(&mut first)).await.ok()?.ok()?;
     let bytes = first.get(..length)?;
     let Some(of_asker) = bytes.strip_prefix(PROVE) else {
@@ -115,7 +115,7 @@ async fn answer(mut stream: TcpStream, seal: Option<Seal>, reply: Arc<Reply>) ->
     let talk = Talk { seal: seal.as_ref()?, of_asker: Nonce::try_from(of_asker).ok()?, of_stand_in: nonce()? };
     stream.write_all(&talk.of_stand_in).await.ok()?;
     let mut signed = Vec::new();
-    (&mut stream).take(LONGEST_REQUEST).read_to_end(&mut signed).await.ok()?;
+    (&mut stream).take(LONGEST_REQUEST as u64).read_to_end(&mut signed).await.ok()?;
     // A stranger who asks gets no tag. One who is asked does, and can try passwords against it.
     let bytes = talk.verify(Direction::Request, &signed)?;
     stream.write_all(&talk.sign(Direction::Reply, &reply(Message { bytes, is_proven: true }))).await.ok()

@@ -114,7 +114,7 @@ impl Ensemble {
 
     /// Kafka's `zookeeper.session.timeout.ms`, or `broker.session.timeout.ms` with controllers.
     fn session_timeout(&self) -> Time {
-        if self.quorum == Role::Controller { 5 * SEC } else { 18 * SEC }
+        if self.quorum == Role::Controller { 9 * SEC } else { 18 * SEC }
     }
 
     /// Returns `true` if a broker could register with this id.

@@ -19,7 +19,7 @@ const SEEDS: u64 = 4000;
 /// Seeds that are tried first, because each catches a flaw that only one schedule in hundreds catches. After a change
 /// to the models they may catch nothing; the search is only slower then. `--show-output` prints the seed that caught
 /// each flaw.
-const PROMISING: [u64; 6] = [3675, 1024, 468, 394, 190, 140];
+const PROMISING: [u64; 7] = [4281, 3675, 1024, 468, 394, 190, 140];
 const PROMISING_MAINTENANCE: [u64; 2] = [360, 39];
 const PROMISING_COMBINED: [u64; 2] = [375, 204];
 

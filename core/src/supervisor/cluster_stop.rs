@@ -107,13 +107,15 @@ impl Supervisor {
                 }
                 true
             }
-            Standing::Missed(at) => {
-                if is_bound && before != Some(standing) && self.can_follow_order() {
+            // The proof may never come, because the others may stop the quorum first.
+            Standing::Missed(at) | Standing::Unproven(at) => {
+                let was_said = matches!(before, Some(Standing::Missed(_) | Standing::Unproven(_)));
+                if is_bound && !was_said && self.can_follow_order() {
                     self.out.say(Notice::ClusterStopMissed { text: order.text.clone() });
                 }
                 now.since(at) >= MISSED_ORDER_STAYS
             }
-            Standing::Unproven(_) | Standing::Unbinding => false,
+            Standing::Unbinding => false,
             Standing::ReadOnce | Standing::Due => {
                 if matches!(before, None | Some(Standing::Unproven(_) | Standing::Unbinding)) && self.can_follow_order()
                 {

@@ -23,6 +23,7 @@ mod fetches;
 mod jvms;
 mod kill_timer;
 mod leaving;
+pub mod limits;
 mod machines;
 mod node;
 mod outage;

@@ -20,7 +20,7 @@ const GREETING: &[u8] = b"kafka-node: ";
 pub(crate) const PROVE: &[u8] = b"kafka-node: prove\n";
 
 /// Sends `message`, and returns the whole reply.
-pub(crate) async fn exchange(address: String, message: &'static [u8], limit: Duration) -> Option<Vec<u8>> {
+pub(crate) async fn exchange(address: String, message: &[u8], limit: Duration) -> Option<Vec<u8>> {
     let talk = async {
         let mut stream = dial::connect(&address).await.ok()?;
         stream.write_all(message).await.ok()?;

@@ -11,6 +11,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_node_core::supervisor::limits;
 use tokio::time::timeout;
 
 use crate::client::connection::connector::{Connector, Target};
@@ -23,8 +24,6 @@ use super::broker::BrokerClient;
 
 /// A reply has about 30 bytes per controller or broker.
 const REPLY_CAP: i32 = 64 * 1024;
-/// After this time a request without a reply closes its connection. The controller's machine may have failed.
-const TURN_LIMIT: Duration = Duration::from_secs(5);
 
 thread_local! {
     /// The controllers of the last configuration, if they use TLS or SASL. Four parts of a safety check ask each
@@ -56,7 +55,7 @@ impl Controller {
             target: Target::Any,
             idle: Arc::default(),
             turn: Arc::default(),
-            turn_limit: TURN_LIMIT,
+            turn_limit: limits::CONTROLLER_TURN,
         }
     }
 
@@ -89,9 +88,9 @@ impl Controller {
         Controller { target, ..self.with_own_connection() }
     }
 
-    /// The same controller for a caller that waits longer than [`TURN_LIMIT`].
-    pub(crate) fn with_turn_limit(&self, limit: Duration) -> Controller {
-        Controller { turn_limit: limit.max(TURN_LIMIT), ..self.clone() }
+    /// The same controller for a caller that waits longer than [`limits::CONTROLLER_TURN`].
+    pub(super) fn with_turn_limit(&self, limit: Duration) -> Controller {
+        Controller { turn_limit: limit.max(limits::CONTROLLER_TURN), ..self.clone() }
     }
 
     /// Unlike a clone, the result does not share the open connection.
@@ -128,11 +127,8 @@ impl Controller {
     /// faster than another handshake.
     ///
     /// If the caller gives up, the request continues, and the next one finds the connection open. Otherwise each
-    /// timeout would add a handshake to a controller that is already too busy for the first one.
+    /// timeout would add a handshake to a controller that is already too busy or too far away for the first one.
     pub(crate) async fn send_in_turn(&self, request: &[u8]) -> Result<Vec<u8>, Failure> {
-        if !self.connector.is_secured() {
-            return self.send(request).await;
-        }
         let (turn, controller, request) = (Arc::clone(&self.turn).lock_owned().await, self.clone(), request.to_vec());
         let sent = tokio::spawn(async move {
             let _turn = turn;

@@ -13,13 +13,14 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kafka_node_core::supervisor::limits;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::machine::deadline::Deadline;
 use crate::model::BrokerId;
 
-use super::quorum::{Controller, EXCHANGE_LIMIT, HeartbeatRequest, RETRY_PAUSE, heartbeat_to, leading};
+use super::quorum::{Controller, HeartbeatRequest, RETRY_PAUSE, heartbeat_to, leading};
 
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -47,7 +48,7 @@ impl FenceKeeper {
         *self.order() = Some(FenceOrder { epoch, until: Deadline::after(time) });
         let Ok(_sender) = self.sender.try_lock() else { return };
         while self.ordered_epoch().is_some() {
-            if let Ok(leader) = leading(controllers, EXCHANGE_LIMIT).await {
+            if let Ok(leader) = leading(controllers, limits::CONTROLLER).await {
                 self.send_to(leader, broker).await;
             }
             sleep(RETRY_PAUSE).await;

@@ -14,6 +14,7 @@
 
 use std::time::{Duration, Instant};
 
+use kafka_node_core::supervisor::limits;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
@@ -48,8 +49,6 @@ const STALE_BROKER_EPOCH: i16 = 77;
 /// A connection carries one request at a time, and is closed if the reply does not arrive.
 const CORRELATION: i32 = 1;
 
-/// The time limit of one exchange out of several: the controller may be on the machine that has failed.
-pub(super) const EXCHANGE_LIMIT: Duration = Duration::from_secs(1);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// After one controller reports that it leads, the others have this long to report a later epoch. A leader that is cut
 /// off from the others still reports for some seconds that it leads, but it cannot commit anything.
@@ -69,8 +68,8 @@ pub async fn probe(controller: &Controller, limit: Duration) -> ControllerOutcom
 
 /// The leader, and its view of the quorum with the ids of the directories. Needs Kafka 3.9.
 pub async fn describe(controllers: &[Controller]) -> Result<(&Controller, QuorumSeen), &'static str> {
-    let leader = leading(controllers, EXCHANGE_LIMIT).await?;
-    match probe_in(DESCRIBE_DIRECTORIES, leader, EXCHANGE_LIMIT * 2).await {
+    let leader = leading(controllers, limits::CONTROLLER).await?;
+    match probe_in(DESCRIBE_DIRECTORIES, leader, limits::CONTROLLER * 2).await {
         ControllerOutcome::Leads(quorum) if quorum.high_watermark >= 0 => Ok((leader, quorum)),
         _ => Err("the active controller does not describe the quorum"),
     }
@@ -83,8 +82,8 @@ pub(crate) async fn voter_without(
     listener: &str,
     port: u16,
 ) -> Result<Option<i32>, String> {
-    let (leader, request) = (leading(controllers, EXCHANGE_LIMIT).await?, describe_request(DESCRIBE_DIRECTORIES));
-    let reply = timeout(EXCHANGE_LIMIT * 2, leader.send(&request)).await.ok().and_then(Result::ok);
+    let (leader, request) = (leading(controllers, limits::CONTROLLER).await?, describe_request(DESCRIBE_DIRECTORIES));
+    let reply = timeout(limits::CONTROLLER * 2, leader.send(&request)).await.ok().and_then(Result::ok);
     parse_voter_without(&reply.ok_or("the active controller does not describe the quorum")?, listener, port)
 }
 
@@ -117,7 +116,7 @@ fn describe_request(api: (i16, i16)) -> Vec<u8> {
 }
 
 async fn probe_in(api: (i16, i16), controller: &Controller, limit: Duration) -> ControllerOutcome {
-    match timeout(limit, controller.send_in_turn(&describe_request(api))).await {
+    match timeout(limit, controller.with_turn_limit(limit).send_in_turn(&describe_request(api))).await {
         Ok(Ok(reply)) => {
             match parse_quorum(&reply, api == DESCRIBE_DIRECTORIES).unwrap_or_else(ControllerOutcome::Invalid) {
                 ControllerOutcome::NoAccess(reason) => {
@@ -149,7 +148,7 @@ pub async fn probe_all(controllers: &[Controller], limit: Duration) -> Vec<(i32,
 
 /// The reason to show if the controllers of `config` form several quorums. `limit` is shortened to that of one exchange.
 pub(crate) async fn separate(config: &Config, limit: Duration) -> Option<WaitReason> {
-    let ids = separate_leaders(&probe_all(&Controller::all(config), limit.min(EXCHANGE_LIMIT)).await);
+    let ids = separate_leaders(&probe_all(&Controller::all(config), limit.min(limits::CONTROLLER)).await);
     let leaders = config.nodes_with(Role::Controller).filter(|node| ids.contains(&node.controller));
     (!ids.is_empty()).then(|| WaitReason::SeparateQuorums { leaders: leaders.map(|node| node.name.clone()).collect() })
 }
@@ -209,6 +208,8 @@ pub async fn announce_shutdown(
     let begun = Instant::now();
     let mut last_reply = begun;
     loop {
+        // One slow try must not use up the patience: the controller may have a successor by then.
+        let is_last = last_reply.elapsed() >= patience;
         let error = match heartbeat(controllers, broker, epoch, HeartbeatRequest::ShutDown).await {
             // `None` means that the broker has already registered with a later epoch. That process must not be stopped.
             Ok(None | Some([_, _, 1])) => return Ok(()),
@@ -218,7 +219,7 @@ pub async fn announce_shutdown(
             }
             Err(error) => error,
         };
-        if last_reply.elapsed() >= patience || begun.elapsed() >= limit {
+        if (is_last && last_reply.elapsed() >= patience) || begun.elapsed() >= limit {
             return Err(error);
         }
         sleep(RETRY_PAUSE).await;
@@ -306,7 +307,7 @@ async fn heartbeat(
     request: HeartbeatRequest,
 ) -> Result<Option<[u8; 3]>, String> {
     // Only ask the leader: other controllers would log the heartbeat as an error.
-    heartbeat_to(leading(controllers, EXCHANGE_LIMIT).await?, broker, epoch, request).await
+    heartbeat_to(leading(controllers, limits::CONTROLLER).await?, broker, epoch, request).await
 }
 
 pub(super) async fn heartbeat_to(
@@ -319,7 +320,7 @@ pub(super) async fn heartbeat_to(
     // Request: no tagged fields; broker id; broker epoch; metadata offset, which matters only for a broker that wants
     // to be unfenced; the two flags of `request`; no tagged fields.
     let body = [&[0], &broker.0.to_be_bytes()[..], &epoch.to_be_bytes(), &0_i64.to_be_bytes(), &flags, &[0]].concat();
-    match timeout(EXCHANGE_LIMIT, ask(leader, BROKER_HEARTBEAT, &body)).await {
+    match timeout(limits::HEARTBEAT, ask(leader, BROKER_HEARTBEAT, &body)).await {
         Ok(Ok(reply)) => parse_heartbeat(&reply),
         Ok(Err(failure)) => Err(failure.to_string()),
         Err(_) => Err("the active controller did not respond in time".into()),

@@ -18,6 +18,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use kafka_node_core::supervisor::limits;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio::sync::{Mutex, OnceCell};
@@ -27,7 +28,7 @@ use zookeeper_client::{Client, Error as ClientError, SaslOptions, SessionState};
 
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::as_java_takes;
-use crate::client::connection::parallel::in_parallel;
+use crate::client::connection::parallel::{first_success, in_parallel};
 use crate::config::security::SecurityPhase;
 use crate::config::{Config, Ensemble, Server};
 use crate::machine::background::spawn_blocking;
@@ -374,11 +375,11 @@ impl ZooKeeperSession {
         F: Future<Output = Result<T, E>>,
     {
         let answer = timeout(limit, async {
-            let (client, is_reused) = self.connected().await?;
+            let (client, is_reused) = self.connected(limit).await?;
             match steps(client).await {
                 // The session ended after the previous request, so try once more on a new one.
                 Err(error) if is_reused && error.is_session_closed() => {
-                    let again = async { steps(self.connected().await?.0).await };
+                    let again = async { steps(self.connected(limit).await?.0).await };
                     again.await.map_err(E::of_second_try)
                 }
                 answer => answer,
@@ -393,8 +394,8 @@ impl ZooKeeperSession {
         answer.await.unwrap_or_else(|_| Err(late().into()))
     }
 
-    /// The client, and whether it existed before this call.
-    async fn connected(&self) -> Result<(Client, bool), ZooKeeperError> {
+    /// The client, and whether it existed before this call. `limit` is the time that the caller has.
+    async fn connected(&self, limit: Duration) -> Result<(Client, bool), ZooKeeperError> {
         let mut session = self.client.lock().await;
         if let Some(OpenSession { client, disconnected_since, .. }) = session.as_mut() {
             let state = client.state();
@@ -411,41 +412,36 @@ impl ZooKeeperSession {
         }
         *session = None;
         self.lacks_chroot.store(false, Ordering::Relaxed);
-        let (mut refusal, login) = (String::new(), self.login().await);
+        let login = self.login().await;
         self.logged_in.store(login.is_some(), Ordering::Relaxed);
         self.is_locked_out.store(false, Ordering::Relaxed);
-        let mut is_rejected = false;
-        for (servers, route) in self.servers.iter().zip(self.routes().await?) {
-            let mut connector =
-                Client::connector().with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(SERVER_TIMEOUT);
-            if let Some(login) = login.clone() {
-                connector = connector.with_sasl(login);
+        // The caller's time suffices for three servers.
+        let timeout = (limit / 3).clamp(SERVER_TIMEOUT, limits::ZOOKEEPER_SERVER);
+        let opened = match &self.routes().await?[..] {
+            [own, others] => {
+                let with_own = open(own, limits::ZOOKEEPER_SERVER, login.clone());
+                first_success(with_own, OWN_SERVER_LIMIT, open(others, timeout, login)).await.map_err(Vec::from)
             }
-            // All later releases understand the protocol of 3.4.
-            let connector = connector.with_server_version(3, 4, 14);
-            let route = in_parallel(route.split(',').map(|server| as_java_takes(server.to_owned()))).await;
-            let route = Vec::from_iter(route.into_iter().flatten()).join(",");
-            match connector.with_fail_eagerly().connect(&route).await {
-                Ok(client) => {
-                    let client = self.below_chroot(client).await?;
-                    if self.protects() {
-                        protect(&client, self.protects_root).await;
-                    }
-                    let open = OpenSession { client, disconnected_since: None, companions: BTreeMap::new() };
-                    return Ok((session.insert(open).client.clone(), false));
-                }
-                Err(ClientError::NoHosts) => {
-                    refusal = format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","));
-                }
-                Err(error) => {
-                    is_rejected |= error == ClientError::AuthFailed;
-                    refusal = format!("cannot open a ZooKeeper session with {servers}: {error}");
-                }
-            }
+            all => open(&all.join(","), timeout, login).await.map_err(|error| vec![error]),
+        };
+        let client = self.below_chroot(opened.map_err(|errors| self.refusal(&errors))?).await?;
+        if self.protects() {
+            protect(&client, self.protects_root).await;
         }
+        let open = OpenSession { client, disconnected_since: None, companions: BTreeMap::new() };
+        Ok((session.insert(open).client.clone(), false))
+    }
+
+    /// Why no session was opened. There is an error for each entry of `servers`.
+    fn refusal(&self, errors: &[ClientError]) -> ZooKeeperError {
         let handshake = self.tls.as_ref().and_then(|(_, tunnels)| tunnels.get()?.take_failure());
-        self.is_locked_out.store(is_rejected || handshake.is_some(), Ordering::Relaxed);
-        Err(ZooKeeperError::NotSent(handshake.unwrap_or(refusal)))
+        self.is_locked_out.store(errors.contains(&ClientError::AuthFailed) || handshake.is_some(), Ordering::Relaxed);
+        ZooKeeperError::NotSent(handshake.unwrap_or_else(|| match self.servers.last().zip(errors.last()) {
+            Some((_, ClientError::NoHosts)) | None => {
+                format!("none of the ZooKeeper servers {} accepts a session", self.servers().join(","))
+            }
+            Some((servers, error)) => format!("cannot open a ZooKeeper session with {servers}: {error}"),
+        }))
     }
 
     /// A client that uses the chroot as its root.
@@ -467,6 +463,20 @@ impl ZooKeeperSession {
             .chroot(self.chroot.as_str())
             .map_err(|_| ZooKeeperError::Failed(format!("{} is not a valid znode path", self.chroot)))
     }
+}
+
+/// Opens a session with one of the servers in `route`. Each has `timeout` to respond, now and for as long as it lasts.
+async fn open(route: &str, timeout: Duration, login: Option<SaslOptions>) -> Result<Client, ClientError> {
+    let mut connector = Client::connector().with_session_timeout(SESSION_TIMEOUT).with_connection_timeout(timeout);
+    if let Some(login) = login {
+        connector = connector.with_sasl(login);
+    }
+    // All later releases understand the protocol of 3.4.
+    let connector = connector.with_server_version(3, 4, 14);
+    let route = in_parallel(route.split(',').map(|server| as_java_takes(server.to_owned()))).await;
+    let route = Vec::from_iter(route.into_iter().flatten()).join(",");
+    // This future is large, and would be part of every request's.
+    Box::pin(connector.with_fail_eagerly().connect(&route)).await
 }
 
 /// The fields that are read from the JSON in `/brokers/ids/N`.

@@ -13,8 +13,7 @@
 
 use std::fs;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
@@ -53,14 +52,16 @@ use crate::start_guard::survey::{Inquire, Inquiry};
 use crate::start_guard::witnesses::contradicting;
 
 use super::left_out;
+use super::pace::Pace;
 
 /// The two answers of a waiting member, and the message that a new cluster starts. Nodes of all versions share them.
-/// In a dynamic quorum an answer is followed by the id of the member's directory.
+/// In a dynamic quorum an answer is followed by the id of the member's directory, and the message by a line
+/// for each controller: its id, and that of its directory.
 const NEW: &[u8] = b"kafka-node: new\n";
 const EMPTIED: &[u8] = b"kafka-node: emptied\n";
 const FORM: &[u8] = b"kafka-node: form\n";
 
-/// The time limit of one exchange with another voter.
+/// The time limit of one exchange with another voter, unless its replies are known to be slow.
 const LIMIT: Duration = Duration::from_millis(1500);
 
 /// Whether a member may start.
@@ -77,6 +78,7 @@ pub(crate) struct EmptyMember {
     listener: Option<Listener>,
     /// The controller's directory was formatted during this wait, so no quorum knows its id.
     is_new_directory: bool,
+    pace: Pace,
 }
 
 impl EmptyMember {
@@ -148,31 +150,42 @@ impl EmptyMember {
         }
         let has_consent = consent.exists();
         let leave = if has_consent { Leave::Consent } else { Leave::of_directory(config, self.is_new_directory) };
-        let mut survey = survey(config, role, own, leave);
+        let limit = self.pace.limit(LIMIT);
+        let mut survey = survey(config, role, own, leave, limit);
+        if survey.start == EmptyStart::Wait && survey.has_silent_voter() {
+            self.pace.measure(others(config, role).map(|node| address(config, role, node)).collect());
+        }
         if !has_consent {
             survey.hear_brokers(plan, role, inquire, patience);
         }
         let Survey { start, finding, members, .. } = survey;
-        if start == EmptyStart::Form {
-            if directory.is_some() {
+        let told = self.listener.as_ref().and_then(|listener| listener.first_voters.get().cloned());
+        let first_voters = match (start, directory) {
+            (EmptyStart::Form, Some(_)) => {
                 let all: Option<Vec<_>> = members.iter().map(|member| member.directory).collect();
-                (format.first_voters)(
-                    config,
-                    &all.ok_or("another controller has no dynamic quorum in its configuration")?,
-                )?;
+                Some(all.ok_or("another controller has no dynamic quorum in its configuration")?)
             }
-            announce_new_cluster(config, role, &members, &passwords);
+            (EmptyStart::Form, None) => Some(Vec::new()),
+            (EmptyStart::Join | EmptyStart::Wait, _) => told,
+        };
+        // Without the first voters, a controller exits if it hears of a leader before it has copied them.
+        if let Some(all) = first_voters.as_ref().filter(|all| !all.is_empty()) {
+            (format.first_voters)(config, all)?;
+        }
+        if let Some(all) = &first_voters
+            && start == EmptyStart::Form
+        {
+            announce_new_cluster(config, role, &members, all, &passwords, limit);
         }
         let has_quorum = members.iter().any(Member::is_in_quorum);
         if start == EmptyStart::Join && !has_quorum {
             end_own_lead(config, role, inquire);
         }
-        let is_formed = self.listener.as_ref().is_some_and(|listener| listener.is_formed.load(Ordering::Relaxed));
-        if start == EmptyStart::Wait && !is_formed {
+        if start == EmptyStart::Wait && first_voters.is_none() {
             return Ok(Admission::Wait(finding));
         }
         let _ = fs::remove_file(consent);
-        Ok(if start == EmptyStart::Form || is_formed { Admission::NewCluster } else { Admission::Start })
+        Ok(if first_voters.is_some() { Admission::NewCluster } else { Admission::Start })
     }
 }
 
@@ -206,7 +219,7 @@ fn with_data_or_alone(plan: &Plan, role: Role, inquire: Inquire, patience: &mut 
 pub(crate) struct Format {
     /// Returns the id of the directory.
     pub directory: fn(&Plan) -> Result<DirectoryId, String>,
-    /// The members that have not written the first voters get them from the first leader.
+    /// A member that has missed the message of a new cluster gets them from the first leader instead.
     pub first_voters: fn(&Config, &[DirectoryId]) -> Result<(), String>,
 }
 
@@ -228,6 +241,14 @@ impl Member {
 
     fn is_waiting(&self) -> bool {
         matches!(self.claim.state, Voter::New | Voter::Emptied)
+    }
+
+    /// The directories of the `controllers` in the message of a new cluster. `None` unless they include this member's,
+    /// and it is new: one that has run before must not become the voter of another quorum.
+    fn first_voters_in(&self, lines: &str, controllers: &[i32]) -> Option<Vec<DirectoryId>> {
+        let directory = |id| lines.lines().find_map(|line| DirectoryId::parse(line.strip_prefix(&format!("{id} "))?));
+        let all: Vec<DirectoryId> = controllers.iter().map(directory).collect::<Option<_>>()?;
+        (self.claim.state == Voter::New && all.contains(&self.directory?)).then_some(all)
     }
 }
 
@@ -262,7 +283,8 @@ pub(crate) fn finding(plan: &Plan, role: Role, inquire: Inquire) -> Option<Findi
         });
     };
     let config = plan.config_of(role);
-    let mut survey = survey(config, role, Member::believed(own), Leave::of_directory(config, is_unformatted(config)));
+    let leave = Leave::of_directory(config, is_unformatted(config));
+    let mut survey = survey(config, role, Member::believed(own), leave, LIMIT);
     survey.hear_brokers(plan, role, inquire, patience);
     (survey.start == EmptyStart::Wait).then_some(survey.finding)
 }
@@ -294,7 +316,8 @@ fn left_log(root: &HostRoot, plan: &Plan, role: Role) -> Option<Finding> {
 
 /// The finding of [`left_log`], unless the member can copy the data from a quorum of the others.
 fn without_quorum(config: &Config, role: Role, left: Finding) -> Option<Finding> {
-    let Survey { start, members, unseen, .. } = survey(config, role, Member::believed(Voter::Emptied), Leave::None);
+    let Survey { start, members, unseen, .. } =
+        survey(config, role, Member::believed(Voter::Emptied), Leave::None, LIMIT);
     if start == EmptyStart::Join && members.iter().any(Member::is_in_quorum) {
         return None;
     }
@@ -362,6 +385,10 @@ impl Survey {
         Survey { start, if_believed: start, finding, members, unseen: None }
     }
 
+    fn has_silent_voter(&self) -> bool {
+        self.members.is_empty() || self.members.iter().any(|member| member.claim.proven() == Voter::Silent)
+    }
+
     /// Lets the member wait if its vote would make a quorum that lacks something that a broker has.
     fn hear_brokers(&mut self, plan: &Plan, role: Role, inquire: Inquire, patience: &mut Patience) {
         let config = plan.config_of(role);
@@ -387,21 +414,21 @@ impl Survey {
     }
 }
 
-/// Queries all other voters, and decides.
-fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
+/// Queries all other voters, and decides. `limit` is for one exchange.
+fn survey(config: &Config, role: Role, own: Member, leave: Leave, limit: Duration) -> Survey {
     let names: Vec<NodeName> = voters(config, role).map(|node| node.name.clone()).collect();
     let index = names.iter().position(|name| *name == config.this_node().name).unwrap_or_default();
     let moved = config.clone();
     let ask = async move || {
-        let (mut members, unseen) = others_states(&moved, role).await;
+        let (mut members, unseen) = others_states(&moved, role, limit).await;
         members.insert(index.min(members.len()), own);
         let has_quorum = moved.is_dynamic(role) && members.iter().any(Member::is_in_quorum);
         let is_static = has_quorum
             && quorum::describe(&other_controllers(&moved)).await.is_ok_and(|(_, quorum)| !quorum.is_dynamic());
-        let is_apart = role == Role::ZooKeeper && runs_apart(&moved, &members).await;
+        let is_apart = role == Role::ZooKeeper && runs_apart(&moved, &members, limit).await;
         (members, is_static, is_apart, unseen)
     };
-    let Some((mut members, is_static, is_apart, unseen)) = block_on(Deadline::after(LIMIT * 8), ask) else {
+    let Some((mut members, is_static, is_apart, unseen)) = block_on(Deadline::after(limit * 8), ask) else {
         let finding = empty_member(config, role, &names, &vec![Voter::Silent; names.len()]);
         return Survey::waiting(finding, Vec::new());
     };
@@ -447,7 +474,7 @@ fn survey(config: &Config, role: Role, own: Member, leave: Leave) -> Survey {
 
 /// Whether a ZooKeeper server runs that neither serves nor takes part in an election. The only member of an ensemble
 /// starts like that, and the empty servers that came to its aid would elect each other.
-async fn runs_apart(config: &Config, members: &[Member]) -> bool {
+async fn runs_apart(config: &Config, members: &[Member], limit: Duration) -> bool {
     if members.iter().any(Member::is_in_quorum) {
         return false;
     }
@@ -455,7 +482,7 @@ async fn runs_apart(config: &Config, members: &[Member]) -> bool {
         voters(config, Role::ZooKeeper).zip(members).filter(|(_, member)| member.claim.state == Voter::Running);
     let refuses = running.map(|(node, _)| {
         let address = format!("{}:{}", node.address, config.zookeeper.election_port);
-        async move { matches!(timeout(LIMIT, dial::connect(&address)).await, Ok(Err(NoConnection::Refused))) }
+        async move { matches!(timeout(limit, dial::connect(&address)).await, Ok(Err(NoConnection::Refused))) }
     });
     in_parallel(refuses).await.contains(&Some(true))
 }
@@ -466,7 +493,7 @@ pub(crate) async fn other_voters(config: &Config, role: Role) -> Vec<(NodeName, 
 }
 
 pub(crate) async fn other_claims(config: &Config, role: Role) -> Vec<(NodeName, Claim)> {
-    let (members, _) = others_states(config, role).await;
+    let (members, _) = others_states(config, role, LIMIT).await;
     others(config, role).zip(members).map(|(node, member)| (node.name.clone(), member.claim)).collect()
 }
 
@@ -514,33 +541,44 @@ fn other_controllers(config: &Config) -> Vec<Controller> {
 }
 
 /// Lets the other waiting `members` start: they could not tell this member from an old one once its JVM runs.
-fn announce_new_cluster(config: &Config, role: Role, members: &[Member], passwords: &NodePasswords) {
+fn announce_new_cluster(
+    config: &Config,
+    role: Role,
+    members: &[Member],
+    first_voters: &[DirectoryId],
+    passwords: &NodePasswords,
+    limit: Duration,
+) {
+    let ids =
+        voters(config, role).zip(first_voters).map(|(node, directory)| format!("{} {directory}\n", node.controller));
+    let ids = String::from_iter(ids);
     let waiting = voters(config, role).zip(members);
     let waiting = waiting.filter(|(node, member)| node.name != config.this_node().name && member.is_waiting());
     let messages = Vec::from_iter(waiting.map(|(node, _)| {
         let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
+        let message = [FORM, ids.as_bytes()].concat();
         async move {
             if let Some(seal) = seal
-                && proven_exchange(&address, &seal, FORM, LIMIT).await.is_some()
+                && proven_exchange(&address, &seal, &message, limit).await.is_some()
             {
                 return;
             }
-            exchange(address, FORM, LIMIT).await;
+            exchange(address, &message, limit).await;
         }
     }));
-    block_on(Deadline::after(LIMIT * 3), async move || drop(in_parallel(messages.into_iter()).await));
+    block_on(Deadline::after(limit * 3), async move || drop(in_parallel(messages.into_iter()).await));
 }
 
 /// Each other voter, and why they may have a quorum that kafka-node cannot see.
-async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<String>) {
+async fn others_states(config: &Config, role: Role, limit: Duration) -> (Vec<Member>, Option<String>) {
     let addresses: Vec<String> = others(config, role).map(|node| address(config, role, node)).collect();
     let answers = if role == Role::Controller {
-        quorum::answers(&quorum::probe_all(&other_controllers(config), LIMIT).await)
+        quorum::answers(&quorum::probe_all(&other_controllers(config), limit).await)
     } else {
         let connector = Connector::for_zookeeper(config);
         let requests = config.other_voters().map(|server| {
             let (address, connector) = (server.at.to_string(), connector.clone());
-            async move { srvr::survey(&connector, &address, LIMIT).await.0 }
+            async move { srvr::survey(&connector, &address, limit).await.0 }
         });
         in_parallel(requests).await.into_iter().map(|answer| answer.unwrap_or(QuorumAnswer::TimedOut)).collect()
     };
@@ -560,7 +598,7 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
     let leaders = answers.iter().zip(&addresses).map(|(answer, address)| {
         let (is_hidden, address) =
             (role == Role::ZooKeeper && matches!(answer, QuorumAnswer::NoAccess(_)), address.clone());
-        async move { is_hidden && awaits_followers(&address).await }
+        async move { is_hidden && awaits_followers(&address, limit).await }
     });
     for (member, leads) in members.iter_mut().zip(in_parallel(leaders).await) {
         if leads == Some(true) {
@@ -568,14 +606,14 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
         }
     }
     if members.iter().any(Member::is_in_quorum) {
-        if role == Role::ZooKeeper && !has_proven_ensemble(config, &members).await {
+        if role == Role::ZooKeeper && !has_proven_ensemble(config, &members, limit).await {
             members.iter_mut().filter(|member| member.is_in_quorum()).for_each(|it| it.claim.lacks_proof = true);
         }
         let is_proven = members.iter().any(|member| member.claim.proven() == Voter::InQuorum);
         let error = "a server seems to have one, but kafka-node cannot log in to it";
         return (members, (!is_proven).then(|| error.to_owned()));
     }
-    for (member, waiting) in members.iter_mut().zip(waiting_members(config, role).await) {
+    for (member, waiting) in members.iter_mut().zip(waiting_members(config, role, limit).await) {
         *member = waiting.unwrap_or(*member);
     }
     let states = || members.iter().map(|member| member.claim.state).zip(&answers);
@@ -596,7 +634,7 @@ async fn others_states(config: &Config, role: Role) -> (Vec<Member>, Option<Stri
 }
 
 /// For each other voter: what its supervisor says, if that listens on the voter's port.
-async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
+async fn waiting_members(config: &Config, role: Role, limit: Duration) -> Vec<Option<Member>> {
     let moved = config.clone();
     let read = move || doubts_supervisors(&moved, role).then(|| NodePasswords::of(&moved));
     let demanded = spawn_blocking(read).await.unwrap_or_else(|_| Some(NodePasswords::default()));
@@ -604,9 +642,9 @@ async fn waiting_members(config: &Config, role: Role) -> Vec<Option<Member>> {
     let questions = others(config, role).map(|node| {
         let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
         async move {
-            let mut member = waiting_member(&exchange(address.clone(), b"", LIMIT).await?)?;
+            let mut member = waiting_member(&exchange(address.clone(), b"", limit).await?)?;
             if let Some(seal) = seal
-                && let Some(reply) = proven_exchange(&address, &seal, b"", LIMIT).await
+                && let Some(reply) = proven_exchange(&address, &seal, b"", limit).await
             {
                 return waiting_member(&reply);
             }
@@ -625,7 +663,7 @@ fn waiting_member(reply: &[u8]) -> Option<Member> {
 }
 
 /// Whether the quorum that the other ZooKeeper `servers` report needs no further proof, or one of them gives it.
-async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
+async fn has_proven_ensemble(config: &Config, servers: &[Member], limit: Duration) -> bool {
     // The servers of an open cluster have no logins. See `doubts_jvms` for a quorum without a proof.
     if !needs_proof(config) || config.zookeeper_tls_port().is_some() {
         return true;
@@ -638,7 +676,7 @@ async fn has_proven_ensemble(config: &Config, servers: &[Member]) -> bool {
     let logins = serving.map(|(server, _)| {
         let (address, login) = (server.at.to_string(), login.clone());
         // A new session waits for the disks of the servers.
-        async move { timeout(LIMIT * 4, quorum_proof::has_quorum(&address, login)).await == Ok(true) }
+        async move { timeout(limit * 4, quorum_proof::has_quorum(&address, login)).await == Ok(true) }
     });
     in_parallel(logins).await.contains(&Some(true))
 }
@@ -658,8 +696,8 @@ fn ensemble_login(config: &Config) -> Option<Login> {
 
 /// Whether a ZooKeeper server that a majority has elected listens at `address`. It waits for the first packet of a
 /// follower (`LearnerHandler.run`), while a waiting supervisor, or a forwarded port without a server, closes the connection.
-async fn awaits_followers(address: &str) -> bool {
-    let Ok(Ok(mut stream)) = timeout(LIMIT, dial::connect(address)).await else { return false };
+async fn awaits_followers(address: &str, limit: Duration) -> bool {
+    let Ok(Ok(mut stream)) = timeout(limit, dial::connect(address)).await else { return false };
     timeout(LIMIT, stream.read_u8()).await.is_err()
 }
 
@@ -669,27 +707,32 @@ struct Listener {
     own: Member,
     seal: Option<Seal>,
     needs_proof: bool,
-    /// Another member has found that this is a new cluster.
-    is_formed: Arc<AtomicBool>,
+    /// Set when another member has found that this is a new cluster. Only a dynamic quorum has first voters.
+    first_voters: Arc<OnceLock<Vec<DirectoryId>>>,
 }
 
 impl Listener {
     fn open(config: &Config, role: Role, own: Member, seal: Option<Seal>, needs_proof: bool) -> io::Result<Listener> {
         let host = &config.this_node().address;
         let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        let is_formed = Arc::<AtomicBool>::default();
-        let formed = Arc::clone(&is_formed);
+        let first_voters = Arc::<OnceLock<_>>::default();
+        let told = Arc::clone(&first_voters);
+        let controllers = Vec::from_iter(voters(config, role).map(|node| node.controller));
         let directory = own.directory.map(|id| id.to_string()).unwrap_or_default();
         let state = if own.claim.state == Voter::New { NEW } else { EMPTIED };
         let answer: Arc<[u8]> = [state, directory.as_bytes()].concat().into();
         let reply = move |Message { bytes, is_proven }: Message<'_>| {
-            if bytes == FORM && (is_proven || !needs_proof) {
-                formed.store(true, Ordering::Relaxed);
+            if let Some(ids) = bytes.strip_prefix(FORM)
+                && (is_proven || !needs_proof)
+            {
+                told.get_or_init(|| {
+                    own.first_voters_in(&String::from_utf8_lossy(ids), &controllers).unwrap_or_default()
+                });
             }
             if bytes.is_empty() { Arc::clone(&answer) } else { Arc::default() }
         };
         let stand_in = StandIn::open(address, port(config, role), seal.clone(), reply)?;
-        Ok(Listener { stand_in, own, seal, needs_proof, is_formed })
+        Ok(Listener { stand_in, own, seal, needs_proof, first_voters })
     }
 }
 
@@ -707,6 +750,18 @@ mod tests {
             Admission::Wait(finding) => Some(finding),
             Admission::Start | Admission::NewCluster => None,
         }
+    }
+
+    #[test]
+    fn only_a_new_member_takes_first_voters_and_only_a_whole_list_with_its_own_directory() {
+        let [own, other, stranger] = [1, 2, 3].map(|byte| DirectoryId([byte; 16]));
+        let taken = |state, lines: String| {
+            Member { directory: Some(own), ..Member::believed(state) }.first_voters_in(&lines, &[1, 11])
+        };
+        assert_eq!(taken(Voter::New, format!("11 {other}\n1 {own}\n")), Some(vec![own, other]));
+        assert_eq!(taken(Voter::Emptied, format!("11 {other}\n1 {own}\n")), None);
+        assert_eq!(taken(Voter::New, format!("11 {other}\n1 {stranger}\n")), None);
+        assert_eq!(taken(Voter::New, format!("1 {own}\n")), None);
     }
 
     #[test]

@@ -5,6 +5,7 @@ pub(crate) mod empty_member;
 pub mod key_stores;
 mod left_out;
 pub mod logins;
+mod pace;
 pub mod questions;
 pub mod removed_directories;
 pub mod security_phase;

@@ -21,6 +21,7 @@ pub(crate) mod quick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kafka_node_core::supervisor::limits;
 use tokio::task::JoinSet;
 
 use crate::client::connection::connector::Connector;
@@ -250,13 +251,16 @@ async fn members(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     members
 }
 
+/// The part of `limit` that a member gets. A check with much time can tell a slow member from a dead one.
+fn member_limit(limit: Duration) -> Duration {
+    (limit / 10).clamp(MEMBER_LIMIT, limits::MEMBER_IN_CHECK).min(limit)
+}
+
 /// The state of each member of one quorum, as the member reports it.
 async fn members_of(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     match config.kind {
         ClusterKind::ZooKeeper | ClusterKind::ZooKeeperInMigration(_) => servers(config, limit).await,
-        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => {
-            controllers(config, limit.min(MEMBER_LIMIT)).await
-        }
+        ClusterKind::KraftInMigration(_) | ClusterKind::Kraft { .. } => controllers(config, member_limit(limit)).await,
     }
 }
 
@@ -265,7 +269,7 @@ async fn servers(config: &Config, limit: Duration) -> Vec<MemberSeen> {
     let (servers, connector) = (&config.ensemble.servers, Connector::for_zookeeper(config));
     let requests = servers.iter().map(|server| {
         let (address, connector) = (server.at.to_string(), connector.clone());
-        async move { srvr::survey(&connector, &address, limit.min(MEMBER_LIMIT)).await }
+        async move { srvr::survey(&connector, &address, member_limit(limit)).await }
     });
     let each = servers.iter().zip(in_parallel(requests).await);
     let members = each.map(|(server, answer)| MemberSeen {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use kafka_node_core::supervisor::limits;
 use tokio::time::{sleep, timeout};
 
 use crate::client::connection::dial;
@@ -35,9 +36,8 @@ use super::liveness::LATE_LIMIT;
 
 /// Used instead of a controller id if there is none.
 const NO_CONTROLLER: i32 = -1;
-/// The time limit for controllers on other nodes. It is short, so that a failed machine does not make this node's own
-/// controller look silent.
-const OTHERS_LIMIT: Duration = Duration::from_secs(1);
+/// For a file in the runtime directory.
+const READ_LIMIT: Duration = Duration::from_secs(1);
 
 /// How long brokers may need to follow a newly elected controller, and the pause between two checks.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(3);
@@ -114,7 +114,9 @@ impl Controllers {
             {
                 break;
             }
-            outcomes.extend(self.ask(OTHERS_LIMIT, |id| id != self.own_id && (id == last_leader) == asks_leader).await);
+            outcomes.extend(
+                self.ask(limits::CONTROLLER, |id| id != self.own_id && (id == last_leader) == asks_leader).await,
+            );
         }
         if let Some(active) = quorum::active(&outcomes) {
             self.leader.store(active.leader, Ordering::Relaxed);
@@ -124,7 +126,7 @@ impl Controllers {
 
     /// The state of the controllers on the other nodes.
     pub(crate) async fn others(&self) -> EnsembleView {
-        let outcomes = self.ask(OTHERS_LIMIT, |_| true).await;
+        let outcomes = self.ask(limits::CONTROLLER, |_| true).await;
         let each = self.names.iter().zip(&self.all).zip(quorum::answers(&outcomes));
         let others = each.filter(|((_, controller), _)| controller.id != self.own_id);
         let peers = others.map(|((name, _), answer)| PeerView { name: name.clone(), answer }).collect();
@@ -139,7 +141,7 @@ impl Controllers {
         }
         let until = Deadline::after(FOLLOWS_WITHIN);
         loop {
-            let active = quorum::leader(&self.all, OTHERS_LIMIT).await;
+            let active = quorum::leader(&self.all, limits::CONTROLLER).await;
             if active.as_ref().is_some_and(|(_, state)| state.is_fresh(self.broker.0)) {
                 return outcome;
             }
@@ -162,7 +164,7 @@ impl Controllers {
     /// Why kafka-node has no access to a controller. Asks only those again that have refused it before.
     async fn missing_access(&self) -> Option<String> {
         let refused = self.no_access.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let outcomes = self.ask(OTHERS_LIMIT, |id| refused.contains_key(&id)).await;
+        let outcomes = self.ask(limits::CONTROLLER, |id| refused.contains_key(&id)).await;
         outcomes.into_iter().find_map(|(id, outcome)| match outcome {
             ControllerOutcome::NoAccess(reason) => {
                 Some(format!("kafka-node has no access to controller {id}: {reason}"))
@@ -271,7 +273,7 @@ pub(crate) fn led_epoch(config: &Config) -> Option<i32> {
 /// Whether kafka-node has left Kafka's own controlled shutdown on for the running broker.
 async fn moves_its_own_leaders(config: &Config) -> bool {
     let rendered = config.paths.runtime_dir.join("server.properties");
-    let read = timeout(OTHERS_LIMIT, spawn_blocking(move || std::fs::read(rendered))).await;
+    let read = timeout(READ_LIMIT, spawn_blocking(move || std::fs::read(rendered))).await;
     matches!(read, Ok(Ok(Ok(text))) if is_left_to_kafka(&text))
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex as Lock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kafka_node_core::supervisor::limits;
 use tokio::sync::{Mutex, oneshot};
 
 use crate::client::connection::connector::Connector;
@@ -27,10 +28,6 @@ use crate::supervisor::{Event, FetchReport, PROBE_LIMIT};
 
 use super::{BrokerConnections, Probes};
 
-/// How long a probe of this node's JVM waits for a reply. It ends before [`PROBE_LIMIT`], when its result would be
-/// unknown.
-const REPLY_LIMIT: Duration = Duration::from_secs(4);
-
 impl Probes {
     /// Asks the quorum member of `role` on this node for its state.
     pub(super) fn query_member(&mut self, role: Role, run: RunId) -> impl Future<Output = Event> + use<> {
@@ -45,7 +42,7 @@ impl Probes {
                     None => srvr::probe(&address, LATE_LIMIT).await,
                 }
             };
-            let outcome = member.lock().await.probe(REPLY_LIMIT, request).await;
+            let outcome = member.lock().await.probe(limits::OWN_JVM, request).await;
             record_response_time(&response_times, role, begun);
             Event::QuorumMember { run, outcome }
         }
@@ -56,7 +53,7 @@ impl Probes {
         let (connection, response_times) = (self.connections(run).liveness, Arc::clone(&self.response_times));
         async move {
             let begun = Instant::now();
-            let outcome = connection.lock().await.probe(REPLY_LIMIT).await;
+            let outcome = connection.lock().await.probe(limits::OWN_JVM).await;
             record_response_time(&response_times, Role::Kafka, begun);
             Event::Broker { run, outcome }
         }

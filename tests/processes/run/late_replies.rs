@@ -5,6 +5,8 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use kafka_node::model::DirectoryId;
+use kafka_node::plan::records::FIRST_SNAPSHOT;
 use serde_json::Value;
 
 use super::access::kraft_node;
@@ -115,4 +117,51 @@ fn a_server_that_a_recovery_has_left_out_waits_for_the_late_reply_of_the_new_ens
     serve_in(27, 2, 2181, late(|stream| always(RECOVERED)(stream)));
     node.run();
     assert_waits(&node, "has begun a new ensemble on n2");
+}
+
+#[test]
+fn a_new_ensemble_forms_although_each_reply_is_late() {
+    let mut node = member(1, [1, 2, 3], NO_QUORUM);
+    edit(&node, CONFIG, "127.0.34.", "127.0.21.");
+    for other in [2, 3] {
+        serve_in(21, other, 2888, after(Duration::from_secs(2), |stream| always(b"kafka-node: new\n")(stream)));
+    }
+    node.run();
+    node.status_with("started", |status| status["services"]["zookeeper"]["pid"].is_i64());
+}
+
+#[test]
+fn a_broker_starts_beside_controllers_that_kafka_would_not_give_up_on() {
+    let mut node = kraft_node(1, "['kafka']", "");
+    edit(&node, CONFIG, "127.0.34.", "127.0.22.");
+    // A new connection and a request, each with a round trip of 0.6 s.
+    serve_in(22, 3, 9093, after(Duration::from_millis(1200), lead_without_a_log));
+    fs::write(node.path("run/ignore-replicas-lost"), "").expect("written");
+    node.run();
+    node.status_with("started", broker_runs);
+}
+
+/// A controller without them exits if it hears of a leader before it has copied them, as on a slow machine.
+#[test]
+fn each_controller_of_a_new_dynamic_quorum_starts_with_the_first_voters() {
+    let mut nodes = [1, 2, 3].map(|number| {
+        let node = kraft_node(number, "['controller']", "quorum = 'dynamic'");
+        // Its file names the two nodes after it.
+        for beyond in 4..number + 3 {
+            let entry = |n| format!("name = 'n{n}'\naddress = '127.0.34.{n}'\nid = {n}\n");
+            edit(&node, CONFIG, &entry(beyond), &entry(beyond - 3));
+        }
+        edit(&node, CONFIG, "127.0.34.", "127.0.23.");
+        node
+    });
+    nodes.iter_mut().for_each(|node| node.run());
+    for node in &nodes {
+        node.status_with("started", |status| status["services"]["controller"]["pid"].is_i64());
+        let snapshot = fs::read(node.path("data/__cluster_metadata-0").join(FIRST_SNAPSHOT)).expect("the first voters");
+        for other in &nodes {
+            let meta = fs::read_to_string(other.path("data/meta.properties")).expect("formatted");
+            let id = meta.lines().find_map(|line| DirectoryId::parse(line.strip_prefix("directory.id=")?));
+            assert!(snapshot.array_windows().any(|bytes| Some(DirectoryId(*bytes)) == id), "{meta}");
+        }
+    }
 }

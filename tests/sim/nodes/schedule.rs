@@ -191,6 +191,8 @@ pub enum Step {
     /// For this long, the quorum may lose its leader between any two looks.
     Elections(Time),
     Quirk(usize, Quirk),
+    /// From now on the machine is slow.
+    Slow(usize, Slowness),
     /// A package replaces Java or the jars.
     Update {
         node: usize,
@@ -199,6 +201,8 @@ pub enum Step {
 
     /// `kafka-node stop`.
     Stop(usize),
+    /// `kafka-node stop --cluster`.
+    StopCluster,
     /// `systemctl reboot`.
     Reboot(usize),
     /// `systemctl reload kafka-node`.
@@ -222,6 +226,14 @@ pub enum Condition {
     /// It is slow while another broker is out.
     Weak,
     Stalled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Slowness {
+    /// The round trip to any other machine, also for a new connection.
+    Late(Time),
+    /// Its JVMs, its supervisor and the child processes get too little processor time.
+    Starved,
 }
 
 /// Something that hinders only kafka-node.

@@ -135,6 +135,7 @@ impl World {
             }
             Step::Elections(lasts) => self.quorum.restless_until = self.now + lasts,
             Step::Quirk(node, quirk) => self.hosts[node].quirks.add(quirk),
+            Step::Slow(node, slowness) => self.hosts[node].slowness = Some(slowness),
             Step::Update { node, breaks } => {
                 let programs = &mut self.hosts[node].programs;
                 *programs = Programs { version: programs.version + 1, are_broken: breaks };
@@ -143,6 +144,10 @@ impl World {
             Step::Stop(node) => {
                 self.hosts[node].is_wanted = false;
                 self.send(MS, node, Event::Stop { cause: StopCause::Command { uid: 0 } });
+            }
+            Step::StopCluster => {
+                self.hosts.iter_mut().for_each(|host| host.is_wanted = false);
+                self.documents.cluster_stop = Some(self.unique() as i64);
             }
             Step::Reboot(node) => self.begin_reboot(node),
             Step::Reload(node) => self.reload(node)?,

@@ -56,7 +56,8 @@ impl World {
         let node = (self.now / SEC) as usize % self.hosts.len();
         let is_calm =
             self.now - self.truth.troubled.max(self.truth.stopped) > 90 * SEC && !(self.now / SEC).is_multiple_of(31);
-        if is_calm {
+        // The times in these invariants are those of a cluster that replies at once.
+        if is_calm || self.is_slow() {
             return Ok(());
         }
         for (view, said) in self.views(node) {

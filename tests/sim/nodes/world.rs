@@ -31,7 +31,7 @@ use super::program::guard::{Decisions, Guard, REAL};
 use super::program::process::Process;
 use super::reach::{Excuse, Loss};
 use super::removals::Removals;
-use super::schedule::Cluster;
+use super::schedule::{Cluster, Slowness};
 use super::words::Truth;
 
 /// The interval at which the disks, the quorum, the brokers and the producers act, and how many of those a second has.
@@ -51,6 +51,7 @@ pub struct Host {
     pub is_dead: bool,
     /// Until then it reaches no other node and no client, and none reaches it.
     pub cut_off_until: Time,
+    pub slowness: Option<Slowness>,
     /// `recover` has begun a quorum without this node, which has not joined it since.
     pub is_left_out: bool,
 
@@ -67,8 +68,9 @@ pub struct Host {
 
     pub member: Option<Member>,
     pub broker: Option<Broker>,
-    /// When the broker last renewed its session.
+    /// When the broker last renewed its session, and when it last fetched the KRaft metadata.
     pub heartbeat: Time,
+    pub fetched: Time,
     /// What its brokers have read from the disks, and written to the page cache.
     pub traffic: Traffic,
     /// A rescue has throttled the replication to its broker.
@@ -228,6 +230,7 @@ impl Host {
             boots: 0,
             is_dead: false,
             cut_off_until: 0,
+            slowness: None,
             is_left_out: false,
             is_wanted: true,
             process: None,
@@ -240,6 +243,7 @@ impl Host {
             member: None,
             broker: None,
             heartbeat: 0,
+            fetched: 0,
             traffic: Traffic::default(),
             is_throttled: false,
             slow_recovery: 0,

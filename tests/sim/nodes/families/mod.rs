@@ -19,7 +19,8 @@ pub struct Family {
 pub const WEEK: &str = "ordinary-week";
 
 pub const FAMILIES: [Family; 17] = [
-    Family { name: "lost-disks", schedule: lost_disks::pairs, seeds: 36 },
+    // Its failed records come from one pair in twenty, by which broker is the last in an ISR. So it needs many.
+    Family { name: "lost-disks", schedule: lost_disks::pairs, seeds: 110 },
     Family { name: "hasty-recover", schedule: lost_disks::hasty, seeds: 18 },
     Family { name: "slow-disk", schedule: slow_disks::with_further_faults, seeds: 21 },
     Family { name: "runaway-producers", schedule: full_disks::runaway, seeds: 4 },

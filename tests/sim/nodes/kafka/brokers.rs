@@ -21,6 +21,8 @@ use crate::schedule::between;
 
 use super::metadata::{Cause, MetadataLog, Version};
 
+/// `broker.heartbeat.interval.ms` and `broker.session.timeout.ms`, which kafka-node leaves at their defaults.
+const KRAFT_HEARTBEAT: Time = 2 * SEC;
 const KRAFT_SESSION: Time = 9 * SEC;
 const ZOOKEEPER_SESSION: Time = 18 * SEC;
 /// `leader.imbalance.check.interval.seconds`.
@@ -59,7 +61,9 @@ pub struct Broker {
 
 impl World {
     pub fn start_broker(&mut self, node: usize, run: RunId) {
-        let (until, session) = (self.now + between(&mut self.rng, SEC, 4 * SEC), self.new_session());
+        let loads = between(&mut self.rng, SEC, 4 * SEC);
+        let until = self.now + self.jvm_time(node, loads) + self.registration_time(node);
+        let session = self.new_session();
         let newer = self.hosts[node].guard.newer.take();
         self.hosts[node].broker = Some(Broker {
             run,
@@ -81,7 +85,8 @@ impl World {
 
     /// The broker gets SIGTERM, and its leaders move. With ZooKeeper its session ends only with its exit.
     pub fn terminate_broker(&mut self, node: usize) {
-        let until = self.now + between(&mut self.rng, SEC, 5 * SEC);
+        let stops = between(&mut self.rng, SEC, 5 * SEC);
+        let until = self.now + self.jvm_time(node, stops);
         let is_controlled = self.has_controller() && !self.is_frozen(node) && !self.is_cut_off(node);
         let Some(broker) = &mut self.hosts[node].broker else { return };
         let has_served = broker.phase == Phase::Serves;
@@ -205,10 +210,17 @@ impl World {
     fn expire_session(&mut self, node: usize) {
         let Some(session) = self.readable().and_then(|image| image.sessions[node]) else { return };
         let timeout = if self.cluster.kind.is_kraft() { KRAFT_SESSION } else { ZOOKEEPER_SESSION };
+        let interval = if self.cluster.kind.is_kraft() { KRAFT_HEARTBEAT } else { 0 };
+        let round_trip = self.quorum.leader.map_or(0, |leader| self.round_trip(node, leader));
         let is_heard = !self.is_cut_off(node);
         let it = &mut self.hosts[node];
         if is_heard && it.broker.as_ref().is_some_and(|broker| broker.session == session && !broker.is_frozen) {
-            it.heartbeat = self.now;
+            if self.now >= it.heartbeat + interval {
+                it.heartbeat = self.now;
+            }
+            if self.now >= it.fetched + round_trip {
+                it.fetched = self.now;
+            }
         } else if self.now >= it.heartbeat.max(self.quorum.elected) + timeout && self.rng.chance(30) {
             self.close_session(session);
         }
@@ -264,6 +276,7 @@ impl World {
         self.log(node, || "serves".into());
         self.truth.registered.insert(node, self.now);
         self.hosts[node].heartbeat = self.now;
+        self.hosts[node].fetched = self.now;
         self.change(|image| {
             image.sessions[node] = Some(session);
             if is_kraft {

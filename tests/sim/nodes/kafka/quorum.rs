@@ -82,7 +82,9 @@ impl World {
     }
 
     pub fn start_member(&mut self, node: usize, run: RunId) {
-        let (listens_from, it) = (self.now + between(&mut self.rng, SEC, 3 * SEC), &mut self.hosts[node]);
+        let loads = between(&mut self.rng, SEC, 3 * SEC);
+        let listens_from = self.now + self.jvm_time(node, loads);
+        let it = &mut self.hosts[node];
         it.member = Some(Member { run, listens_from, heard: it.guard.heard.take() });
         it.machine.state.has_run_member = true;
     }

@@ -1,5 +1,6 @@
-//! What the nodes share: their presences, the restart token, the maintenance lock and the rolling restart. The last two
-//! are the real documents. Each request takes effect at once; `tests/sim/store.rs` has conflicts and lost writes.
+//! What the nodes share: their presences, the restart token, the stop of all nodes, the maintenance lock and the
+//! rolling restart. The last two are the real documents. Each request takes effect at once; `tests/sim/store.rs` has
+//! conflicts and lost writes.
 
 use kafka_node_core::cluster::documents::lock::{Holder, LockDoc};
 use kafka_node_core::cluster::documents::presence::{OnlineNode, PresenceSeen};
@@ -8,8 +9,8 @@ use kafka_node_core::cluster::safety::batches::{self, Together};
 use kafka_node_core::cluster::safety::roll_order::order;
 use kafka_node_core::cluster::store::presences::LASTS;
 use kafka_node_core::model::{
-    ChallengeOutcome, MarkOutcome, NodeFacts, Presence, Remedy, RollTask, RollVerb, RunId, SharedOutcome, SharedState,
-    TokenOutcome, Witness,
+    Binds, ChallengeOutcome, ClusterStop, MarkOutcome, NodeFacts, Presence, Remedy, RollTask, RollVerb, RunId,
+    SharedOutcome, SharedState, TokenOutcome, Witness,
 };
 use kafka_node_core::supervisor::{Event, Probe};
 
@@ -24,6 +25,8 @@ const SESSION_TIMEOUT: Time = 10 * SEC;
 
 pub struct Documents {
     pub token: Option<usize>,
+    /// The number of the order to stop all nodes.
+    pub cluster_stop: Option<i64>,
     pub lock: LockDoc,
     pub roll: Option<RollDoc>,
 }
@@ -41,7 +44,7 @@ pub struct StoredPresence {
 
 impl Default for Documents {
     fn default() -> Documents {
-        Documents { token: None, lock: LockDoc::free(), roll: None }
+        Documents { token: None, cluster_stop: None, lock: LockDoc::free(), roll: None }
     }
 }
 
@@ -52,9 +55,10 @@ impl Documents {
 }
 
 impl World {
-    /// With KRaft the documents are in a topic with up to three replicas, of which two must be in sync.
+    /// With KRaft the documents are in a topic with up to three replicas, of which two must be in sync. One
+    /// is enough to read an order to stop all nodes.
     pub fn reaches_store(&self, node: usize) -> bool {
-        let needed = if self.hosts.len() < 3 { 1 } else { 2 };
+        let needed = if self.hosts.len() < 3 || self.documents.cluster_stop.is_some() { 1 } else { 2 };
         let has_replicas = self.all().filter(|it| self.works(*it)).count() >= needed;
         let works = self.readable_by(node).is_some() && (has_replicas || !self.cluster.kind.is_kraft());
         works && !self.hosts[node].quirks.cannot_reach_store
@@ -131,13 +135,21 @@ impl World {
         TokenOutcome::Held
     }
 
-    /// A supervisor answers each challenge at once, so the next one has another number.
+    /// A supervisor answers a challenge after a round trip to ZooKeeper's leader. The next one has another number.
     pub fn challenge(&mut self, other: usize) -> ChallengeOutcome {
         match &self.hosts[other].process {
             _ if self.stored(other).is_none() => ChallengeOutcome::Absent,
-            Some(_) if !self.is_cut_off(other) => ChallengeOutcome::Open(self.unique() as i64),
+            Some(_) if !self.is_cut_off(other) => ChallengeOutcome::Open(self.open_challenge(other)),
             Some(_) | None => ChallengeOutcome::Open(self.hosts[other].instance.into()),
         }
+    }
+
+    fn open_challenge(&mut self, other: usize) -> i64 {
+        let answered = self.now + self.quorum.leader.map_or(0, |leader| self.round_trip(other, leader));
+        let next = self.unique() as i64;
+        let process = self.hosts[other].process.as_mut().expect("a supervisor");
+        process.challenge.take_if(|(_, answered)| *answered <= self.now);
+        process.challenge.get_or_insert((next, answered)).0
     }
 
     pub fn end_session_of_supervisor(&mut self, node: usize) {
@@ -202,13 +214,17 @@ impl World {
     fn shared_state(&self, node: usize) -> SharedState {
         let own = name(node);
         let [machine, boot, life] = self.identity(node);
-        let witness = |other: usize| Some(Witness::of(name(other), &self.stored(other)?.state));
+        let witness = |other: usize| {
+            let StoredPresence { state, facts, .. } = self.stored(other)?;
+            Some(Witness { started_after_stop: facts.started_after_stop, ..Witness::of(name(other), state) })
+        };
+        let order = |number: i64| ClusterStop { number, text: number.to_string(), binds: Binds::All };
         let mut brakes = self.all().filter_map(|it| self.stored(it)?.facts.brake);
         SharedState {
             lock: self.documents.lock.seen(&machine, &own),
             roll: self.documents.roll.as_ref().map_or(RollTask::Rest, |roll| roll.task_of(&own, &boot, &life)),
             roll_seen: Box::new(self.documents.roll.as_ref().map(|roll| roll.seen_by(&own)).unwrap_or_default()),
-            cluster_stop: None,
+            cluster_stop: self.documents.cluster_stop.map(order),
             witnesses: self.all().filter(|other| *other != node).filter_map(witness).collect(),
             upgrade: None,
             change: None,

@@ -222,7 +222,8 @@ impl World {
         }
         let is_new = !machine.state.has_run_member && !machine.has_partitions();
         self.hosts[node].guard.waits_as = is_empty.then_some(if is_new { Voter::New } else { Voter::Emptied });
-        let states: Vec<Voter> = (0..voters).map(|voter| self.voter_state(voter)).collect();
+        let heard = |voter| if self.hears_voter(node, voter) { self.voter_state(voter) } else { Voter::Silent };
+        let states: Vec<Voter> = (0..voters).map(heard).collect();
         let claims: Vec<Claim> = states.iter().copied().map(Claim::believed).collect();
         let mut start =
             if is_empty { start_among(&claims, node, self.cluster.kind.is_dynamic) } else { EmptyStart::Join };

@@ -26,6 +26,8 @@ use crate::nodes::world::World;
 use crate::schedule::between;
 use crate::{broker_id, name};
 
+use super::delays::Timing;
+
 impl World {
     pub fn probe(&mut self, node: usize, probe: Probe) -> Result<(), Broken> {
         let needs_child = matches!(
@@ -34,6 +36,23 @@ impl World {
         );
         let needs_store = matches!(probe, Probe::Token { .. } | Probe::SharedState { .. });
         let mut delay = between(&mut self.rng, MS, if needs_child { 800 * MS } else { 50 * MS });
+        let Timing { needs, limit } = self.timing(node, &probe);
+        delay += needs;
+        if let Some(limit) = limit
+            && delay >= limit
+        {
+            self.send(limit, node, probe.unanswered("no response in time").expect("a probe that can fail"));
+            return Ok(());
+        }
+        // While a slow check is under way, no second one begins.
+        if let (Probe::Preflight { role }, Some(process)) = (&probe, &mut self.hosts[node].process)
+            && needs > 0
+        {
+            if process.checks.get(role).is_some_and(|end| self.now < *end) {
+                return Ok(());
+            }
+            process.checks.insert(*role, self.now + delay);
+        }
         let mut is_lost = false;
         if (needs_child || needs_store) && self.rng.chance(self.hosts[node].quirks.bad_replies) {
             self.hosts[node].removal.unreliable_until = self.now + MIN;
@@ -57,11 +76,17 @@ impl World {
         let has_quorum = self.readable_by(node).is_some();
         Ok(Some(match probe {
             Probe::Preflight { role } => Event::Preflight { role, outcome: self.preflight(node, role)? },
-            Probe::QuorumMember { run, .. } => Event::QuorumMember { run, outcome: self.member_answer(node) },
+            Probe::QuorumMember { run, .. } => {
+                let outcome = match self.polled_answer(node, node) {
+                    answer @ QuorumAnswer::Refused => answer,
+                    _ if self.misses_own_probe(node) => QuorumAnswer::TimedOut,
+                    answer => answer,
+                };
+                Event::QuorumMember { run, outcome }
+            }
             Probe::Ensemble => {
                 let others = (0..self.cluster.voters).filter(|other| *other != node);
-                let peers =
-                    others.map(|other| PeerView { name: name(other), answer: self.member_answer_to(node, other) });
+                let peers = others.map(|other| PeerView { name: name(other), answer: self.polled_answer(node, other) });
                 Event::Ensemble { view: EnsembleView { peers: peers.collect(), session: false } }
             }
             Probe::Registration { ask } => Event::Registration { ask, outcome: self.registration(node) },
@@ -91,7 +116,8 @@ impl World {
                 Event::DiskTrial { ask, is_slow: self.fails_trial(node, &trial) }
             }
             Probe::Machines { ask, nodes } => {
-                let answer = |other: usize| match self.hosts[other].has_power && self.reaches(node, other) {
+                let is_heard = |other: usize| self.reaches(node, other) && self.hears_kernel(node, other);
+                let answer = |other: usize| match self.hosts[other].has_power && is_heard(other) {
                     true => MachineAnswer::Responds,
                     false => MachineAnswer::Silent,
                 };
@@ -191,10 +217,10 @@ impl World {
         FenceOutcome::Renewed
     }
 
-    fn broker_answer(&self, node: usize) -> BrokerOutcome {
+    fn broker_answer(&mut self, node: usize) -> BrokerOutcome {
         if !self.serves(node) {
             BrokerOutcome::Refused
-        } else if self.is_frozen(node) {
+        } else if self.is_frozen(node) || self.misses_own_probe(node) {
             BrokerOutcome::TimedOut { accepts: true }
         } else {
             let is_listed = |it: &usize| self.image().is_some_and(|image| image.sessions[*it].is_some());
@@ -224,17 +250,18 @@ impl World {
 
     fn progress(&self, node: usize, role: Role) -> Progress {
         let host = &self.hosts[node];
-        let Some(broker) = &host.broker else { return Progress::default() };
-        if role != Role::Kafka {
-            return Progress::default();
-        }
+        // The threads of a starved JVM wait for a processor.
+        let state = if self.is_starved(node) { ProcessState::Running } else { ProcessState::Normal };
+        let (Some(broker), Role::Kafka) = (&host.broker, role) else {
+            return Progress { state, ..Progress::default() };
+        };
         let recovering = matches!(broker.phase, Phase::Recovers { .. });
         Progress {
             storage_bytes: host.traffic.input + host.traffic.output,
             disk_waits: host.disks.iter().map(|disk| disk.requests.writes).sum(),
             recovering,
             recovery_steps: if recovering { self.now / SEC } else { 0 },
-            state: if broker.is_frozen { ProcessState::Stopped } else { ProcessState::Normal },
+            state: if broker.is_frozen { ProcessState::Stopped } else { state },
             ..Progress::default()
         }
     }
@@ -263,16 +290,15 @@ impl World {
         disk.write_time() > to_time(trial.write_time) || disk.speed * TRIAL_TIME.as_secs() < trial.bytes
     }
 
-    /// A broker fetches the metadata as often as it renews its session.
     fn fetches(&self, node: usize) -> Option<FetchReport> {
         let leader = self.quorum.leader.filter(|leader| self.reaches(node, *leader))?;
         let last_fetch = |other: usize| {
-            // A broker fetches metadata before it may register.
-            let registers =
-                self.hosts[other].broker.as_ref().is_some_and(|it| it.phase == Phase::Registers && !it.is_frozen)
-                    && !self.is_cut_off(other);
-            let heartbeat = if registers { self.now } else { self.hosts[other].heartbeat };
-            (name(other), (heartbeat >= self.quorum.elected).then(|| to_duration(self.now - heartbeat)))
+            // A broker fetches metadata before it has a session.
+            let is_starting = |phase| matches!(phase, Phase::Registers | Phase::Recovers { .. } | Phase::Joins);
+            let starts = self.hosts[other].broker.as_ref().is_some_and(|it| is_starting(it.phase) && !it.is_frozen)
+                && !self.is_cut_off(other);
+            let fetched = if starts { self.now } else { self.hosts[other].fetched };
+            (name(other), (fetched >= self.quorum.elected).then(|| to_duration(self.now - fetched)))
         };
         let is_absent = |voter: &usize| !self.listens(*voter) && self.member_end(*voter).epoch < self.quorum.epoch;
         Some(FetchReport {
@@ -285,7 +311,7 @@ impl World {
 
     fn members_seen(&self, asker: usize) -> Vec<MemberSeen> {
         let member = |voter: usize| {
-            let state = match self.member_answer_to(asker, voter) {
+            let state = match self.checked_answer(asker, voter) {
                 QuorumAnswer::Serving(role) => MemberState::Serving { role, zxid: Some(1 << 32) },
                 QuorumAnswer::NotServing | QuorumAnswer::NotVoter => MemberState::NotServing,
                 _ => MemberState::Silent,

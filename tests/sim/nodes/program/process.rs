@@ -1,6 +1,6 @@
 //! The process of kafka-node on one machine: the start of its real `Node`, and the execution of its outputs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kafka_node_core::model::{
@@ -37,6 +37,10 @@ pub struct Process {
     /// The last broker that a sample has found ready.
     pub ready_pid: Option<i32>,
     pub writer: Option<Writer>,
+    /// The slow checks before a start that are under way, and when each ends.
+    pub checks: BTreeMap<Role, Time>,
+    /// The number of the last challenge, and when ZooKeeper has the answer.
+    pub challenge: Option<(i64, Time)>,
 }
 
 impl Process {
@@ -76,6 +80,8 @@ impl World {
             round_end: None,
             ready_pid: None,
             writer: None,
+            checks: BTreeMap::new(),
+            challenge: None,
         });
         // Before the node has learnt that it adopts only a voter, it has decided on a probe of the broker. It ignores the reply.
         self.execute(node, None)?;
@@ -188,6 +194,7 @@ impl World {
                 Output::ShowStatus => self.counts.codes.extend(self.shortages(node).into_iter().map(|it| it.code)),
             }
         }
+        let lateness = self.loop_lateness(node);
         let host = &mut self.hosts[node];
         if let Some(process) = &mut host.process {
             let supervisor = process.node.supervisor();
@@ -195,7 +202,7 @@ impl World {
                 host.removal.forget();
             }
             let due = process.node.poll_timeout().map(|at| to_time(at.since_origin()));
-            process.wake = due.map(|at| (at + process.started).saturating_sub(ORIGIN_AGE));
+            process.wake = due.map(|at| (at + process.started).saturating_sub(ORIGIN_AGE) + lateness);
         }
         if has_announced && let Some(view) = self.view(node) {
             hold!(a_removal_and_every_other_wait_have_a_reason(&view, self.hosts[node].removal.out_since.is_some()));
@@ -240,7 +247,7 @@ impl World {
             Action::Terminate { run, .. } if self.is_broker(node, run) => self.terminate_broker(node),
             Action::Terminate { run, .. } => {
                 let delay = between(&mut self.rng, 200 * MS, 2 * SEC);
-                self.after(delay, node, Task::Exit(run));
+                self.after(self.jvm_time(node, delay), node, Task::Exit(run));
             }
             Action::Kill { run, .. } => self.end_run(node, run, ExitStatus::Signal(9)),
             Action::RecordFact { run, fact, .. } => {
@@ -264,6 +271,7 @@ impl World {
             }
             Action::ForgetReplacement => self.hosts[node].machine.state.has_begun_replacement = false,
             Action::ReleaseToken => self.documents.release_token(node),
+            Action::WithdrawClusterStop if self.reaches_store(node) => self.documents.cluster_stop = None,
             Action::ResignController => self.resign_controller(node),
             Action::Reboot => self.begin_reboot(node),
             Action::RestartInPlace => self.reload(node)?,

@@ -166,7 +166,8 @@ impl Sources for Models<'_> {
 
     async fn find_leader(&mut self, _: Duration) -> Result<(), ClusterView> {
         let world = &self.world;
-        if world.readable_by(self.node).is_some() || self.is_leader_deserted() {
+        let has_leader = world.readable_by(self.node).is_some() && world.survey_reaches_quorum(self.node);
+        if has_leader || self.is_leader_deserted() {
             Ok(())
         } else if world.is_combined(self.node) {
             Err(ClusterView::NoQuorum)

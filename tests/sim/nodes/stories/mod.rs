@@ -10,6 +10,7 @@ mod measured;
 mod power_cuts;
 mod quota_changes;
 mod rolls;
+mod slow_clusters;
 mod slow_disks;
 mod views;
 mod voter_only;
