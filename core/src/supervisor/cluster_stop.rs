@@ -43,7 +43,7 @@ enum Standing {
     /// It was read too late, at this moment.
     Missed(Moment),
     /// It was read after a gap, and other nodes seem to have been stopping for it since this moment.
-    Unproven(Moment),
+    AfterGap(Moment),
     /// It was read in time, but does not bind this node so far.
     Unbinding,
     /// In KRaft mode the node follows it at the next read: a node that stops sooner may break the quorum before the
@@ -89,10 +89,10 @@ impl Supervisor {
             Some(settled @ (Standing::Older | Standing::Missed(_) | Standing::Due)) => settled,
             // It was read in time, so the nodes that have read it sooner are stopping.
             Some(Standing::ReadOnce) if is_bound && !has_gap => Standing::Due,
-            None | Some(Standing::Unproven(_)) if has_gap && others_stop => Standing::Unproven(now),
-            Some(Standing::Unproven(_)) if !others_stop => Standing::Missed(now),
-            Some(Standing::Unproven(since)) if now.since(since) < STOP_PROOF => Standing::Unproven(since),
-            Some(Standing::Unproven(_)) => Standing::Due,
+            None | Some(Standing::AfterGap(_)) if has_gap && others_stop => Standing::AfterGap(now),
+            Some(Standing::AfterGap(_)) if !others_stop => Standing::Missed(now),
+            Some(Standing::AfterGap(since)) if now.since(since) < STOP_PROOF => Standing::AfterGap(since),
+            Some(Standing::AfterGap(_)) => Standing::Due,
             None | Some(Standing::Unbinding | Standing::ReadOnce) if is_late => Standing::Missed(now),
             None | Some(Standing::Unbinding | Standing::ReadOnce) if !is_bound => Standing::Unbinding,
             None | Some(Standing::Unbinding) if reads_twice => Standing::ReadOnce,
@@ -108,8 +108,8 @@ impl Supervisor {
                 true
             }
             // The proof may never come, because the others may stop the quorum first.
-            Standing::Missed(at) | Standing::Unproven(at) => {
-                let was_said = matches!(before, Some(Standing::Missed(_) | Standing::Unproven(_)));
+            Standing::Missed(at) | Standing::AfterGap(at) => {
+                let was_said = matches!(before, Some(Standing::Missed(_) | Standing::AfterGap(_)));
                 if is_bound && !was_said && self.can_follow_order() {
                     self.out.say(Notice::ClusterStopMissed { text: order.text.clone() });
                 }
@@ -117,7 +117,7 @@ impl Supervisor {
             }
             Standing::Unbinding => false,
             Standing::ReadOnce | Standing::Due => {
-                if matches!(before, None | Some(Standing::Unproven(_) | Standing::Unbinding)) && self.can_follow_order()
+                if matches!(before, None | Some(Standing::AfterGap(_) | Standing::Unbinding)) && self.can_follow_order()
                 {
                     self.out.say(Notice::ClusterStop { text: order.text.clone() });
                 }

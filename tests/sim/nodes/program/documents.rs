@@ -25,7 +25,7 @@ const SESSION_TIMEOUT: Time = 10 * SEC;
 
 pub struct Documents {
     pub token: Option<usize>,
-    /// The number of the order to stop all nodes.
+    /// The number of the command to stop all nodes.
     pub cluster_stop: Option<i64>,
     pub lock: LockDoc,
     pub roll: Option<RollDoc>,
@@ -56,7 +56,7 @@ impl Documents {
 
 impl World {
     /// With KRaft the documents are in a topic with up to three replicas, of which two must be in sync. One
-    /// is enough to read an order to stop all nodes.
+    /// is enough to read a command to stop all nodes.
     pub fn reaches_store(&self, node: usize) -> bool {
         let needed = if self.hosts.len() < 3 || self.documents.cluster_stop.is_some() { 1 } else { 2 };
         let has_replicas = self.all().filter(|it| self.works(*it)).count() >= needed;
