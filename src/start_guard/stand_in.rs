@@ -43,6 +43,7 @@ pub(crate) struct Message<'a> {
     pub bytes: &'a [u8],
     /// It comes from a node of this cluster.
     pub is_proven: bool,
+    pub sender: IpAddr,
 }
 
 type Reply = dyn Fn(Message<'_>) -> Arc<[u8]> + Send + Sync;
@@ -106,11 +107,12 @@ async fn serve(socket: net::TcpListener, seal: Option<Seal>, reply: Arc<Reply>) 
 }
 
 async fn answer(mut stream: TcpStream, seal: Option<Seal>, reply: Arc<Reply>) -> Option<()> {
+    let sender = stream.peer_addr().ok()?.ip().to_canonical();
     let mut first = [0; LONGEST_REQUEST];
     let length = timeout(READ_LIMIT, stream.read(&mut first)).await.ok()?.ok()?;
     let bytes = first.get(..length)?;
     let Some(of_asker) = bytes.strip_prefix(PROVE) else {
-        return stream.write_all(&reply(Message { bytes, is_proven: false })).await.ok();
+        return stream.write_all(&reply(Message { bytes, is_proven: false, sender })).await.ok();
     };
     let talk = Talk { seal: seal.as_ref()?, of_asker: Nonce::try_from(of_asker).ok()?, of_stand_in: nonce()? };
     stream.write_all(&talk.of_stand_in).await.ok()?;
@@ -118,7 +120,7 @@ async fn answer(mut stream: TcpStream, seal: Option<Seal>, reply: Arc<Reply>) ->
     (&mut stream).take(LONGEST_REQUEST as u64).read_to_end(&mut signed).await.ok()?;
     // A stranger who asks gets no tag. One who is asked does, and can try passwords against it.
     let bytes = talk.verify(Direction::Request, &signed)?;
-    stream.write_all(&talk.sign(Direction::Reply, &reply(Message { bytes, is_proven: true }))).await.ok()
+    stream.write_all(&talk.sign(Direction::Reply, &reply(Message { bytes, is_proven: true, sender }))).await.ok()
 }
 
 impl Drop for StandIn {

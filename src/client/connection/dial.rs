@@ -8,13 +8,13 @@
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, timeout};
 
 use crate::security::access::AccessError;
@@ -81,8 +81,13 @@ impl Link {
 
 /// Connects to `address` (`host:port`).
 pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
+    connect_from(None, address).await
+}
+
+/// As [`connect`], from the address `sender` if this machine has it.
+pub(super) async fn connect_from(sender: Option<IpAddr>, address: &str) -> Result<TcpStream, NoConnection> {
     let resolved = resolver::resolve(address).await.map_err(NoConnection::Unresolvable)?;
-    let stream = connect_to_any(&resolved).await?;
+    let stream = connect_to_any(sender, &resolved).await?;
     // A request is one small write, and the caller waits for the reply. Nagle's algorithm would only delay it.
     let _ = stream.set_nodelay(true);
     Ok(stream)
@@ -90,13 +95,13 @@ pub async fn connect(address: &str) -> Result<TcpStream, NoConnection> {
 
 /// Each address has a head start before the next, and can still win after it. The error is that of the first, which Java
 /// uses. A silent address of the other kind does not delay that for long.
-async fn connect_to_any(addresses: &[SocketAddr]) -> Result<TcpStream, NoConnection> {
-    let attempt = async |address| TcpStream::connect(address).await.map_err(|error| classify(&error));
+async fn connect_to_any(sender: Option<IpAddr>, addresses: &[SocketAddr]) -> Result<TcpStream, NoConnection> {
+    let attempt = async |address| connect_to_one(sender, address).await.map_err(|error| classify(&error));
     match *addresses {
         [] => Err(NoConnection::Unresolvable("it has no address".to_owned())),
         [only] => attempt(only).await,
         [first, next, ..] => {
-            let others = boxed(&addresses[1..]);
+            let others = boxed(sender, &addresses[1..]);
             let others = async {
                 match first.is_ipv4() == next.is_ipv4() {
                     true => others.await,
@@ -108,9 +113,21 @@ async fn connect_to_any(addresses: &[SocketAddr]) -> Result<TcpStream, NoConnect
     }
 }
 
+async fn connect_to_one(sender: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(sender) = sender {
+        // Behind NAT, this machine does not have the address that the others see.
+        let _ = socket.bind((sender, 0).into());
+    }
+    socket.connect(address).await
+}
+
 /// A future cannot contain itself.
-fn boxed(addresses: &[SocketAddr]) -> Pin<Box<dyn Future<Output = Result<TcpStream, NoConnection>> + Send + '_>> {
-    Box::pin(connect_to_any(addresses))
+fn boxed(
+    sender: Option<IpAddr>,
+    addresses: &[SocketAddr],
+) -> Pin<Box<dyn Future<Output = Result<TcpStream, NoConnection>> + Send + '_>> {
+    Box::pin(connect_to_any(sender, addresses))
 }
 
 /// `address`, or the one of its addresses that responds if it has both kinds. That is for a library which tries them one
@@ -119,7 +136,7 @@ pub(crate) async fn as_java_takes(address: String) -> String {
     let all = timeout(HEAD_START, resolver::resolve(&address)).await.ok().and_then(Result::ok).unwrap_or_default();
     match all[..] {
         [first, .., last] if first.is_ipv4() != last.is_ipv4() => {
-            let stream = timeout(HEAD_START * 3, connect_to_any(&all)).await.ok().and_then(Result::ok);
+            let stream = timeout(HEAD_START * 3, connect_to_any(None, &all)).await.ok().and_then(Result::ok);
             stream.and_then(|it| it.peer_addr().ok()).unwrap_or(first).to_string()
         }
         _ => address,
@@ -157,7 +174,7 @@ mod tests {
         let (first, _full) = silent().await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let second = listener.local_addr().unwrap();
-        let stream = timeout(LIMIT, connect_to_any(&[first, second])).await.unwrap().unwrap();
+        let stream = timeout(LIMIT, connect_to_any(None, &[first, second])).await.unwrap().unwrap();
         assert_eq!(stream.peer_addr().unwrap(), second);
     }
 
@@ -167,6 +184,6 @@ mod tests {
         let unused = TcpSocket::new_v4().unwrap();
         unused.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let both = [unused.local_addr().unwrap(), (other.ip().to_ipv6_mapped(), other.port()).into()];
-        assert_eq!(timeout(LIMIT, connect_to_any(&both)).await.unwrap().err(), Some(NoConnection::Refused));
+        assert_eq!(timeout(LIMIT, connect_to_any(None, &both)).await.unwrap().err(), Some(NoConnection::Refused));
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Effects: TCP connections.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,8 +22,18 @@ pub(crate) const PROVE: &[u8] = b"kafka-node: prove\n";
 
 /// Sends `message`, and returns the whole reply.
 pub(crate) async fn exchange(address: String, message: &[u8], limit: Duration) -> Option<Vec<u8>> {
+    exchange_from(None, &address, message, limit).await
+}
+
+/// As [`exchange`], from the address `sender` if this machine has it.
+pub(crate) async fn exchange_from(
+    sender: Option<IpAddr>,
+    address: &str,
+    message: &[u8],
+    limit: Duration,
+) -> Option<Vec<u8>> {
     let talk = async {
-        let mut stream = dial::connect(&address).await.ok()?;
+        let mut stream = dial::connect_from(sender, address).await.ok()?;
         stream.write_all(message).await.ok()?;
         stream.shutdown().await.ok()?;
         let mut reply = Vec::new();

@@ -2,33 +2,30 @@
 //! broker has more. `runtime::before_start` asks before each start, and `start_guard::members` decides.
 //!
 //! A JVM without a quorum does not tell whether it has data, so the members of a new cluster must recognize each other
-//! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use.
+//! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use (`messages`).
 //!
 //! In a secured cluster, whatever lets a member start needs a proof (ADR 40): `security::node_proof` from a supervisor, TLS
 //! or a login from a JVM. If a JVM has no proof to give, half of the voters must report the same.
 //!
-//! Effects: reads the data directory and the logins; removes a file; listens on a port, on a thread; TCP connections to other voters.
+//! Effects: reads the data directory and the logins; removes a file; TCP connections to other voters.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
+mod messages;
+
 use std::fs;
-use std::io;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-use crate::checks::start_facts::{
-    first, has_partitions, is_member_empty, metadata_log_elsewhere, resolve, unmounted_log,
-};
+use crate::checks::start_facts::{has_partitions, is_member_empty, metadata_log_elsewhere, unmounted_log};
 use crate::checks::{
     Finding, Guard, START_EMPTY, VOTERS, brokers_have_more, empty_member, metadata_elsewhere, metadata_unmounted,
     outnumbered, reported_by_few, static_quorum, unformatted, unproven_members, unseen_quorum,
 };
 use crate::client::connection::connector::Connector;
 use crate::client::connection::dial::{self, NoConnection};
-use crate::client::connection::exchange::{exchange, proven_exchange};
 use crate::client::connection::parallel::in_parallel;
 use crate::client::kafka::quorum::{self, Controller};
 use crate::client::zookeeper::{quorum_proof, srvr};
@@ -44,22 +41,15 @@ use crate::model::{DirectoryId, MigrationPhase, NodeName, QuorumAnswer, Role, Vo
 use crate::plan::Plan;
 use crate::security::file::read_file;
 use crate::security::jaas::{JaasFile, Login};
-use crate::security::node_proof::{NodePasswords, Seal};
+use crate::security::node_proof::NodePasswords;
 use crate::start_guard::members::{Claim, EmptyStart, start_among};
 use crate::start_guard::patience::Patience;
-use crate::start_guard::stand_in::{Message, StandIn};
 use crate::start_guard::survey::{Inquire, Inquiry};
 use crate::start_guard::witnesses::contradicting;
 
 use super::left_out;
 use super::pace::Pace;
-
-/// The two answers of a waiting member, and the message that a new cluster starts. Nodes of all versions share them.
-/// In a dynamic quorum an answer is followed by the id of the member's directory, and the message by a line
-/// for each controller: its id, and that of its directory.
-const NEW: &[u8] = b"kafka-node: new\n";
-const EMPTIED: &[u8] = b"kafka-node: emptied\n";
-const FORM: &[u8] = b"kafka-node: form\n";
+use messages::{Listener, NewCluster, announce, waiting_members};
 
 /// The time limit of one exchange with another voter, unless its replies are known to be slow.
 const LIMIT: Duration = Duration::from_millis(1500);
@@ -84,7 +74,7 @@ pub(crate) struct EmptyMember {
 impl EmptyMember {
     /// The port on which this supervisor listens in the place of its member.
     pub(crate) fn port(&self) -> Option<u16> {
-        self.listener.as_ref().map(|listener| listener.stand_in.port)
+        self.listener.as_ref().map(Listener::port)
     }
 
     /// Decides for the member `role`, which nothing else blocks. Unless it has to wait, its port is free. Blocks.
@@ -159,33 +149,33 @@ impl EmptyMember {
             survey.hear_brokers(plan, role, inquire, patience);
         }
         let Survey { start, finding, members, .. } = survey;
-        let told = self.listener.as_ref().and_then(|listener| listener.first_voters.get().cloned());
-        let first_voters = match (start, directory) {
+        let new_cluster = match (start, directory) {
             (EmptyStart::Form, Some(_)) => {
                 let all: Option<Vec<_>> = members.iter().map(|member| member.directory).collect();
-                Some(all.ok_or("another controller has no dynamic quorum in its configuration")?)
+                let all = all.ok_or("another controller has no dynamic quorum in its configuration")?;
+                Some(NewCluster::WithFirstVoters(all))
             }
-            (EmptyStart::Form, None) => Some(Vec::new()),
-            (EmptyStart::Join | EmptyStart::Wait, _) => told,
+            (EmptyStart::Form, None) => Some(NewCluster::WithoutFirstVoters),
+            (EmptyStart::Join | EmptyStart::Wait, _) => self.listener.as_ref().and_then(Listener::told),
         };
         // Without the first voters, a controller exits if it hears of a leader before it has copied them.
-        if let Some(all) = first_voters.as_ref().filter(|all| !all.is_empty()) {
+        if let Some(NewCluster::WithFirstVoters(all)) = &new_cluster {
             (format.first_voters)(config, all)?;
         }
-        if let Some(all) = &first_voters
+        if let Some(cluster) = &new_cluster
             && start == EmptyStart::Form
         {
-            announce_new_cluster(config, role, &members, all, &passwords, limit);
+            announce(config, role, &members, cluster, &passwords, limit);
         }
         let has_quorum = members.iter().any(Member::is_in_quorum);
         if start == EmptyStart::Join && !has_quorum {
             end_own_lead(config, role, inquire);
         }
-        if start == EmptyStart::Wait && first_voters.is_none() {
+        if start == EmptyStart::Wait && new_cluster.is_none() {
             return Ok(Admission::Wait(finding));
         }
         let _ = fs::remove_file(consent);
-        Ok(if first_voters.is_some() { Admission::NewCluster } else { Admission::Start })
+        Ok(if new_cluster.is_some() { Admission::NewCluster } else { Admission::Start })
     }
 }
 
@@ -241,14 +231,6 @@ impl Member {
 
     fn is_waiting(&self) -> bool {
         matches!(self.claim.state, Voter::New | Voter::Emptied)
-    }
-
-    /// The directories of the `controllers` in the message of a new cluster. `None` unless they include this member's,
-    /// and it is new: one that has run before must not become the voter of another quorum.
-    fn first_voters_in(&self, lines: &str, controllers: &[i32]) -> Option<Vec<DirectoryId>> {
-        let directory = |id| lines.lines().find_map(|line| DirectoryId::parse(line.strip_prefix(&format!("{id} "))?));
-        let all: Vec<DirectoryId> = controllers.iter().map(directory).collect::<Option<_>>()?;
-        (self.claim.state == Voter::New && all.contains(&self.directory?)).then_some(all)
     }
 }
 
@@ -540,35 +522,6 @@ fn other_controllers(config: &Config) -> Vec<Controller> {
     others
 }
 
-/// Lets the other waiting `members` start: they could not tell this member from an old one once its JVM runs.
-fn announce_new_cluster(
-    config: &Config,
-    role: Role,
-    members: &[Member],
-    first_voters: &[DirectoryId],
-    passwords: &NodePasswords,
-    limit: Duration,
-) {
-    let ids =
-        voters(config, role).zip(first_voters).map(|(node, directory)| format!("{} {directory}\n", node.controller));
-    let ids = String::from_iter(ids);
-    let waiting = voters(config, role).zip(members);
-    let waiting = waiting.filter(|(node, member)| node.name != config.this_node().name && member.is_waiting());
-    let messages = Vec::from_iter(waiting.map(|(node, _)| {
-        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
-        let message = [FORM, ids.as_bytes()].concat();
-        async move {
-            if let Some(seal) = seal
-                && proven_exchange(&address, &seal, &message, limit).await.is_some()
-            {
-                return;
-            }
-            exchange(address, &message, limit).await;
-        }
-    }));
-    block_on(Deadline::after(limit * 3), async move || drop(in_parallel(messages.into_iter()).await));
-}
-
 /// Each other voter, and why they may have a quorum that kafka-node cannot see.
 async fn others_states(config: &Config, role: Role, limit: Duration) -> (Vec<Member>, Option<String>) {
     let addresses: Vec<String> = others(config, role).map(|node| address(config, role, node)).collect();
@@ -633,35 +586,6 @@ async fn others_states(config: &Config, role: Role, limit: Duration) -> (Vec<Mem
     (members, unseen)
 }
 
-/// For each other voter: what its supervisor says, if that listens on the voter's port.
-async fn waiting_members(config: &Config, role: Role, limit: Duration) -> Vec<Option<Member>> {
-    let moved = config.clone();
-    let read = move || doubts_supervisors(&moved, role).then(|| NodePasswords::of(&moved));
-    let demanded = spawn_blocking(read).await.unwrap_or_else(|_| Some(NodePasswords::default()));
-    let (needs_proof, passwords) = (demanded.is_some(), demanded.unwrap_or_default());
-    let questions = others(config, role).map(|node| {
-        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
-        async move {
-            let mut member = waiting_member(&exchange(address.clone(), b"", limit).await?)?;
-            if let Some(seal) = seal
-                && let Some(reply) = proven_exchange(&address, &seal, b"", limit).await
-            {
-                return waiting_member(&reply);
-            }
-            member.claim.lacks_proof = needs_proof;
-            Some(member)
-        }
-    });
-    in_parallel(questions).await.into_iter().map(Option::flatten).collect()
-}
-
-fn waiting_member(reply: &[u8]) -> Option<Member> {
-    [(NEW, Voter::New), (EMPTIED, Voter::Emptied)].into_iter().find_map(|(text, state)| {
-        let directory = DirectoryId::parse(&String::from_utf8_lossy(reply.strip_prefix(text)?));
-        Some(Member { directory, ..Member::believed(state) })
-    })
-}
-
 /// Whether the quorum that the other ZooKeeper `servers` report needs no further proof, or one of them gives it.
 async fn has_proven_ensemble(config: &Config, servers: &[Member], limit: Duration) -> bool {
     // The servers of an open cluster have no logins. See `doubts_jvms` for a quorum without a proof.
@@ -701,41 +625,6 @@ async fn awaits_followers(address: &str, limit: Duration) -> bool {
     timeout(LIMIT, stream.read_u8()).await.is_err()
 }
 
-/// Answers the other members without data, until it is dropped.
-struct Listener {
-    stand_in: StandIn,
-    own: Member,
-    seal: Option<Seal>,
-    needs_proof: bool,
-    /// Set when another member has found that this is a new cluster. Only a dynamic quorum has first voters.
-    first_voters: Arc<OnceLock<Vec<DirectoryId>>>,
-}
-
-impl Listener {
-    fn open(config: &Config, role: Role, own: Member, seal: Option<Seal>, needs_proof: bool) -> io::Result<Listener> {
-        let host = &config.this_node().address;
-        let address = resolve(host).ok().and_then(|all| first(&all)).ok_or(io::ErrorKind::AddrNotAvailable)?;
-        let first_voters = Arc::<OnceLock<_>>::default();
-        let told = Arc::clone(&first_voters);
-        let controllers = Vec::from_iter(voters(config, role).map(|node| node.controller));
-        let directory = own.directory.map(|id| id.to_string()).unwrap_or_default();
-        let state = if own.claim.state == Voter::New { NEW } else { EMPTIED };
-        let answer: Arc<[u8]> = [state, directory.as_bytes()].concat().into();
-        let reply = move |Message { bytes, is_proven }: Message<'_>| {
-            if let Some(ids) = bytes.strip_prefix(FORM)
-                && (is_proven || !needs_proof)
-            {
-                told.get_or_init(|| {
-                    own.first_voters_in(&String::from_utf8_lossy(ids), &controllers).unwrap_or_default()
-                });
-            }
-            if bytes.is_empty() { Arc::clone(&answer) } else { Arc::default() }
-        };
-        let stand_in = StandIn::open(address, port(config, role), seal.clone(), reply)?;
-        Ok(Listener { stand_in, own, seal, needs_proof, first_voters })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -750,18 +639,6 @@ mod tests {
             Admission::Wait(finding) => Some(finding),
             Admission::Start | Admission::NewCluster => None,
         }
-    }
-
-    #[test]
-    fn only_a_new_member_takes_first_voters_and_only_a_whole_list_with_its_own_directory() {
-        let [own, other, stranger] = [1, 2, 3].map(|byte| DirectoryId([byte; 16]));
-        let taken = |state, lines: String| {
-            Member { directory: Some(own), ..Member::believed(state) }.first_voters_in(&lines, &[1, 11])
-        };
-        assert_eq!(taken(Voter::New, format!("11 {other}\n1 {own}\n")), Some(vec![own, other]));
-        assert_eq!(taken(Voter::Emptied, format!("11 {other}\n1 {own}\n")), None);
-        assert_eq!(taken(Voter::New, format!("11 {other}\n1 {stranger}\n")), None);
-        assert_eq!(taken(Voter::New, format!("1 {own}\n")), None);
     }
 
     #[test]

@@ -6,6 +6,8 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
+use kafka_node::model::DirectoryId;
+use kafka_node::plan::records::FIRST_SNAPSHOT;
 use serde_json::Value;
 
 use super::access::kraft_node;
@@ -117,7 +119,11 @@ pub fn always(reply: &'static [u8]) -> impl Fn(TcpStream) -> io::Result<()> {
 }
 
 fn send(address: &str, message: &[u8], limit: Duration) -> Vec<u8> {
-    let mut stream = TcpStream::connect((address, PEER_PORT)).expect("the supervisor listens");
+    send_to((address, PEER_PORT), message, limit)
+}
+
+fn send_to(address: (&str, u16), message: &[u8], limit: Duration) -> Vec<u8> {
+    let mut stream = TcpStream::connect(address).expect("the supervisor listens");
     stream.set_read_timeout(Some(limit)).expect("set");
     stream.write_all(message).and_then(|()| stream.shutdown(Shutdown::Write)).expect("sent");
     let mut reply = Vec::new();
@@ -141,6 +147,21 @@ fn a_strangers_order_forms_no_cluster() {
     // Only a check that begins after the order can see this.
     reply_always(21, PEER_PORT, b"kafka-node: emptied\n");
     assert_waits(&node, "may exist only on n22");
+}
+
+/// Two replaced machines with that list would form a second quorum.
+#[test]
+fn a_controller_of_an_open_cluster_takes_no_first_voters_from_a_stranger() {
+    let mut node = new_controller(57, "dynamic", false);
+    node.run();
+    assert_waits(&node, "no response from n2, n3");
+    let address = ("127.0.57.1", CONTROLLER_PORT);
+    let answer = send_to(address, b"", PATIENCE);
+    let own = String::from_utf8_lossy(answer.strip_prefix(NEW).expect("a new member"));
+    let [second, third] = [2, 3].map(|byte| DirectoryId([byte; 16]));
+    send_to(address, format!("kafka-node: form\n1001 {own}\n1002 {second}\n1003 {third}\n").as_bytes(), PATIENCE);
+    node.status_with("started", controller_runs);
+    assert!(!node.path("data/__cluster_metadata-0").join(FIRST_SNAPSHOT).exists());
 }
 
 #[test]
