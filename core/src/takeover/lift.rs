@@ -111,7 +111,8 @@ mod tests {
 
     /// The record of a move that has written `ours` over `theirs`.
     fn saved(on: &Resource, key: &str, theirs: Option<&str>, ours: &str) -> Saved {
-        let (theirs, ours) = (Vec::from_iter(theirs), [crc32c::crc32c(ours.as_bytes())]);
+        let theirs = Vec::from_iter(theirs);
+        let ours = [crc32c::crc32c(ours.as_bytes())];
         serde_json::from_value(serde_json::json!({"on": on, "key": key, "theirs": theirs, "ours": ours})).unwrap()
     }
 

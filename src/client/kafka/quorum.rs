@@ -82,7 +82,8 @@ pub(crate) async fn voter_without(
     listener: &str,
     port: u16,
 ) -> Result<Option<i32>, String> {
-    let (leader, request) = (leading(controllers, limits::CONTROLLER).await?, describe_request(DESCRIBE_DIRECTORIES));
+    let leader = leading(controllers, limits::CONTROLLER).await?;
+    let request = describe_request(DESCRIBE_DIRECTORIES);
     let reply = timeout(limits::CONTROLLER * 2, leader.send(&request)).await.ok().and_then(Result::ok);
     parse_voter_without(&reply.ok_or("the active controller does not describe the quorum")?, listener, port)
 }
@@ -209,17 +210,18 @@ pub async fn announce_shutdown(
     let mut last_reply = begun;
     loop {
         // One slow try must not use up the patience: the controller may have a successor by then.
-        let is_last = last_reply.elapsed() >= patience;
+        let mut is_last = last_reply.elapsed() >= patience;
         let error = match heartbeat(controllers, broker, epoch, HeartbeatRequest::ShutDown).await {
             // `None` means that the broker has already registered with a later epoch. That process must not be stopped.
             Ok(None | Some([_, _, 1])) => return Ok(()),
             Ok(Some(_)) => {
                 last_reply = Instant::now();
+                is_last = false;
                 "the broker still leads partitions".to_owned()
             }
             Err(error) => error,
         };
-        if (is_last && last_reply.elapsed() >= patience) || begun.elapsed() >= limit {
+        if is_last || begun.elapsed() >= limit {
             return Err(error);
         }
         sleep(RETRY_PAUSE).await;

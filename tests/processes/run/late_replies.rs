@@ -1,18 +1,20 @@
-//! The checks before a start, beside nodes that accept a connection at once and reply late. The test plays those nodes.
+//! The checks before a start, and the requests of a stop, beside nodes that accept a connection at once and reply late. The test plays those nodes.
 
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kafka_node::model::DirectoryId;
+use kafka_node::client::kafka::quorum::{Controller, ControllerOutcome, announce_shutdown, probe};
+use kafka_node::model::{BrokerId, DirectoryId};
 use kafka_node::plan::records::FIRST_SNAPSHOT;
+use kafka_node_core::supervisor::limits;
 use serde_json::Value;
 
 use super::access::kraft_node;
 use super::data_loss::{NO_QUORUM, member, waits_for, with_data};
 use super::strangers::{always, assert_waits, edit, serve_in};
-use crate::node::{Node, until};
+use crate::node::{Node, PATIENCE, until};
 use crate::quorums::{follow, lead_alone};
 use crate::slow_node::{after, late};
 
@@ -164,4 +166,34 @@ fn each_controller_of_a_new_dynamic_quorum_starts_with_the_first_voters() {
             assert!(snapshot.array_windows().any(|bytes| Some(DirectoryId(*bytes)) == id), "{meta}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_caller_with_time_gets_the_late_reply_of_a_controller() {
+    serve_in(58, 1, 9093, after(limits::CONTROLLER_TURN + Duration::from_secs(1), lead_without_a_log));
+    let outcome = probe(&Controller::plain(1003, "127.0.58.1:9093".to_owned()), PATIENCE).await;
+    assert!(matches!(outcome, ControllerOutcome::Leads(_)), "{outcome:?}");
+}
+
+/// The active controller refuses the first heartbeat, and lets the broker stop at the second.
+fn refuse_one_heartbeat(mut stream: TcpStream) -> io::Result<()> {
+    const LEADS: &[u8] = include_bytes!("../probes/quorum-leader-4.4.0.bin");
+    const NOT_CONTROLLER: u8 = 41;
+    // The length, the correlation id, no tags, the throttle time, the error, and whether the broker may stop.
+    let heartbeat = |error| [&[0, 0, 0, 15][..], &[0, 0, 0, 1], &[0; 5], &[0, error], &[0, 0, 1], &[0]].concat();
+    for reply in [LEADS, &heartbeat(NOT_CONTROLLER), LEADS, &heartbeat(0)] {
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])?;
+        stream.write_all(reply)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_stop_asks_again_after_one_try_has_outlasted_its_patience() {
+    let patience = Duration::from_millis(100);
+    serve_in(58, 2, 9093, after(patience * 2, refuse_one_heartbeat));
+    let controllers = [Controller::plain(2, "127.0.58.2:9093".to_owned())];
+    assert_eq!(announce_shutdown(&controllers, BrokerId(1), 7, patience, PATIENCE).await, Ok(()));
 }
