@@ -443,7 +443,8 @@ impl Recording {
         let admin = self.text("etc/certs/admin.properties").replace("/etc/kafka-node/certs", path.to_str().unwrap());
         write(&path.join("admin.properties"), admin.as_bytes());
         let (nodes, changes) = (std::slice::from_ref(node), Changes::default());
-        let mut directory = Directory { path: &path, nodes, installed: &[], served: vec![], now, changes };
+        let mut directory =
+            Directory { path: &path, nodes, installed: &[], served: vec![], sharing: None, now, changes };
         directory.create(None, &[]).unwrap();
         assert_eq!((&directory.changes.written, &directory.changes.notes), (&vec![], &vec![]));
         if self.has("etc/certs/_clients") {

@@ -172,8 +172,8 @@ impl<'a> Application<'a> {
         };
         let Some(choice) = Password::choose(exists, kept.is_some(), new_password) else {
             return Err(Failure::Failed(format!(
-                "the user {name} exists, but {} does not; to replace its password, add --new-password; to give it \
-                     only more rights, use kafka-acls.sh",
+                "the user {name} exists, but {} does not. To keep its password, copy the application's own file there, \
+                 or beside it as {name}.json or {name}.kcat, and repeat the command. To replace it, add --new-password",
                 self.directory.client_files(name).java.display()
             )));
         };

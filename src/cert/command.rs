@@ -13,8 +13,12 @@ use crate::cluster::watch::certificates::served_by_nodes;
 use crate::config::{self, Config, ConfigError, Node, Source};
 use crate::jvm::running_roles;
 use crate::security::file::is_missing;
+use crate::security::holders::{AUTHORITY, HISTORY, beside, holders};
 
-use super::bundles::{self, CertError, Changes, Directory, Passwords, Summary, summaries};
+use super::bundles::{CertError, Changes, Directory, Passwords, Sharing, Summary, summaries};
+
+/// The directory on a node with the usual configuration file.
+const USUAL_DIRECTORY: &str = "/etc/kafka-node/certs";
 
 /// The nodes of a configuration, and the place of their bundles.
 pub(crate) struct Cluster {
@@ -43,7 +47,7 @@ impl Cluster {
     /// Without a `directory`, the bundles are beside the configuration file.
     pub fn load(source: &Source, directory: Option<&Path>) -> Result<Cluster, ConfigError> {
         let configs = config::load_each_node(source)?;
-        let path = directory.map_or_else(|| bundles::beside(&source.path), Path::to_owned);
+        let path = directory.map_or_else(|| beside(&source.path), Path::to_owned);
         Ok(Cluster {
             own: config::load(source).ok(),
             nodes: configs.iter().map(|config| config.this_node().clone()).collect(),
@@ -60,9 +64,47 @@ impl Cluster {
             nodes: &self.nodes,
             installed: &self.installed,
             served: Vec::new(),
+            sharing: if is_missing(&self.path.join(HISTORY)) { None } else { self.sharing() },
             now: UnixTime::now(),
             changes: Changes::default(),
         }
+    }
+
+    /// As [`Cluster::directory`], for `init` and `cert create`. They give the CA to the holders if it is in the usual
+    /// place of a node. From then on, each command gives them its changes.
+    pub fn shared_directory(&self) -> Directory<'_> {
+        let has_other_holders = holders(&self.nodes).into_iter().any(|node| !self.is_this_machine(node));
+        match has_other_holders && !self.is_path_given {
+            true => Directory { sharing: self.sharing(), ..self.directory() },
+            false => self.directory(),
+        }
+    }
+
+    /// `None` on a workstation.
+    fn sharing(&self) -> Option<Sharing<'_>> {
+        let (node, bundle) = self.nodes.iter().zip(&self.installed).find(|(node, _)| self.is_this_machine(node))?;
+        let there = if bundle.starts_with(&self.path) { &self.path } else { Path::new(USUAL_DIRECTORY) };
+        Some(Sharing { there, node, bundle })
+    }
+
+    /// Does the `work` of a command that may change the CA or the bundles.
+    pub fn change(
+        directory: &mut Directory<'_>,
+        work: impl FnOnce(&mut Directory<'_>) -> Result<(), CertError>,
+    ) -> Result<(), CertError> {
+        directory.refresh_bundles()?;
+        let result = work(directory);
+        // What a failed command has written is copied too.
+        let is_unchanged = result.is_err() && directory.changes.written.is_empty();
+        let recorded = if is_unchanged { Ok(()) } else { directory.record() };
+        result.and(recorded)
+    }
+
+    pub fn create(&self, directory: &mut Directory<'_>, days: Option<u32>, hosts: &[String]) -> Result<(), CertError> {
+        if !is_missing(&self.path.join(AUTHORITY)) && directory.lacks_key_store() {
+            directory.served = served_by_nodes(&self.configs);
+        }
+        directory.create(days, hosts)
     }
 
     pub fn is_this_machine(&self, node: &Node) -> bool {
@@ -137,8 +179,16 @@ impl Cluster {
                 Some(self.path.join(node.name.as_str())),
             ];
             let Some(bundle) = places.into_iter().flatten().find(|it| !is_missing(it)) else { continue };
+            let is_copy = directory.sharing.is_some() && !self.is_this_machine(node);
+            if bundle == self.path.join(node.name.as_str())
+                && !self.is_this_machine(node)
+                && directory.is_key_elsewhere(node)
+            {
+                continue;
+            }
             match summaries(&bundle, node, directory.now) {
-                Ok(found) => listing.certificates.extend(found),
+                // Another holder may have changed the trusted CAs since this copy was made.
+                Ok(found) => listing.certificates.extend(found.into_iter().filter(|it| !is_copy || it.node.is_some())),
                 Err(error) => listing.errors.push(error),
             }
         }

@@ -26,7 +26,7 @@ use crate::cluster::documents::workflow::OperatorOrder;
 use crate::cluster::store::repair::Resettable;
 use crate::cluster::store::{Procedure, REQUEST_TIMEOUT, Store, Trust};
 use crate::config::Config;
-use crate::diagnosis::overrides;
+use crate::diagnosis::{authority, overrides};
 use crate::machine::chosen_logins;
 use crate::membership::placement::Job;
 use crate::model::{NodeName, parse_size};
@@ -223,6 +223,7 @@ pub(super) fn apply(config: &Config, args: &ApplyArgs) -> Exit {
         let lenient = store.trusting(Trust::Any);
         let (order, throttle) = match &args.verb {
             None | Some(ApplyVerb::ReplicationFactor { .. } | ApplyVerb::Balance(_)) => {
+                authority::of_leaving_nodes(config).iter().for_each(|warning| tell(warning));
                 let operator = RealOperator { config, store, args };
                 return conclude(config, &first, conversation::run(&command, &args.options(consent), &operator).await);
             }

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand, value_parser};
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::cert::bundles::{Directory, Summary};
+use crate::cert::bundles::{CertError, Directory, Summary};
 use crate::cert::client::{Application, Failure, Request};
 use crate::cert::command::{Cluster, Listing};
+use crate::cert::copies;
 use crate::config::Source;
 use crate::config::security::{ADMIN_USER, NODE_USER};
-use crate::machine::programs::quoted;
 use crate::model::without_brackets;
 use crate::security::bundle::FILES;
 
@@ -33,7 +33,8 @@ pub(super) struct CertArgs {
 enum CertCommand {
     /// Create the CA, a bundle for each node, and the files for clients
     ///
-    /// Keeps existing certificates, and undoes edits of the logins. Run it again for a new node.
+    /// Keeps existing certificates, and undoes edits of the logins. Run it again for a new node. On a node, it also prints the
+    /// commands that give the CA to the other quorum members.
     Create(Contents),
     /// Replace the keys and certificates of nodes
     ///
@@ -165,22 +166,26 @@ pub(super) fn cert(source: &Source, args: &CertArgs) -> Exit {
         Ok(cluster) => cluster,
         Err(errors) => return fail(Exit::BadConfig, &errors.to_string()),
     };
-    let mut directory = cluster.directory();
-    let result = match args.command.as_ref().unwrap_or(&CertCommand::Show { json: false }) {
+    let command = args.command.as_ref().unwrap_or(&CertCommand::Show { json: false });
+    let is_create = matches!(command, CertCommand::Create(_));
+    let mut directory = if is_create { cluster.shared_directory() } else { cluster.directory() };
+    let mut change = |work: &dyn Fn(&mut Directory<'_>) -> Result<(), CertError>| Cluster::change(&mut directory, work);
+    let result = match command {
         CertCommand::Show { json } => return show(cluster.list(&directory), directory.path, *json),
-        CertCommand::Create(contents) => directory.create(contents.days, &contents.hosts),
-        CertCommand::Renew { names, contents } => cluster.renew(&mut directory, names, contents.days, &contents.hosts),
-        CertCommand::Import { name, cert, key, ca } => {
-            cluster.node(name).and_then(|node| directory.import(node, cert, key, ca))
-        }
-        CertCommand::Trust { file } => directory.trust(file),
-        CertCommand::Passwords { admin, zookeeper } => cluster.change_passwords(&mut directory, *admin, *zookeeper),
-        CertCommand::NewAuthority => directory.new_authority(),
-        CertCommand::Withdraw => cluster.withdraw(&mut directory),
         CertCommand::Client(args) => return client(source, &cluster, args),
+        CertCommand::Create(contents) => change(&|it| cluster.create(it, contents.days, &contents.hosts)),
+        CertCommand::Renew { names, contents } => {
+            change(&|it| cluster.renew(it, names, contents.days, &contents.hosts))
+        }
+        CertCommand::Import { name, cert, key, ca } => change(&|it| it.import(cluster.node(name)?, cert, key, ca)),
+        CertCommand::Trust { file } => change(&|it| it.trust(file)),
+        CertCommand::Passwords { admin, zookeeper } => change(&|it| cluster.change_passwords(it, *admin, *zookeeper)),
+        CertCommand::NewAuthority => change(&|it| it.new_authority()),
+        CertCommand::Withdraw => change(&|it| cluster.withdraw(it)),
     };
     if result.is_ok() || !directory.changes.written.is_empty() {
-        print(&report(&directory, &cluster));
+        let copies = copies::lines(&directory, &cluster, is_create);
+        print(&report(&directory, copies));
     }
     result.map_or_else(|error| fail(Exit::No, &format!("error: {error}")), |()| Exit::Yes)
 }
@@ -209,10 +214,10 @@ fn client(source: &Source, cluster: &Cluster, args: &ClientArgs) -> Exit {
     })
 }
 
-fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, cluster: &Cluster) -> String {
+fn report(Directory { path, changes, .. }: &Directory<'_>, copies: Vec<String>) -> String {
     let written_in = |folder: &Path| changes.written.iter().filter(|(it, _)| it.parent() == Some(folder)).count();
     let line = |(file, replaced): &(PathBuf, bool)| {
-        let whole = file.parent().filter(|folder| written_in(folder) == FILES.len());
+        let whole = file.parent().filter(|folder| folder != path && written_in(folder) == FILES.len());
         format!("{} {}", if *replaced { "replaced" } else { "created" }, whole.unwrap_or(file).display())
     };
     let mut lines: Vec<String> = changes.written.iter().map(line).collect();
@@ -220,22 +225,7 @@ fn report(Directory { path, nodes, installed, changes, .. }: &Directory<'_>, clu
     if lines.is_empty() {
         lines.push(format!("nothing was changed in {}", path.display()));
     }
-    let mut heading = Some(
-        "\nCopy each bundle to its node. After the first copy, kafka-node setup or apply gives it to the service:",
-    );
-    for (node, target) in nodes.iter().zip(*installed) {
-        let (bundle, host) = (path.join(node.name.as_str()), &node.address);
-        if written_in(&bundle) > 0 {
-            // scp keeps the owner and the mode of a file that exists.
-            let [from, to] = [&bundle, target].map(|it| quoted(&it.to_string_lossy()));
-            let bare = without_brackets(host);
-            lines.extend(heading.take().map(str::to_owned));
-            lines.push(match bundle == *target && cluster.is_this_machine(node) {
-                true => format!("  # {} is this machine, and has its bundle", node.name),
-                false => format!("  ssh root@{bare} mkdir -p {} && scp {from}/* root@{host}:{to}/", quoted(&to)),
-            });
-        }
-    }
+    lines.extend(copies);
     [lines.join("\n"), changes.notes.join("\n")].join("\n\n").trim_end().to_owned()
 }
 

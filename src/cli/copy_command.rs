@@ -1,4 +1,4 @@
-//! The one command that gives a new node its files, and none of another node or of the CA.
+//! The one command that gives a new node its files, and none of another node.
 
 use std::path::Path;
 

@@ -2,9 +2,10 @@
 //!
 //! Effects: through `setup`, writes those files; through `machine`, looks for Java; the terminal.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::cert::bundles;
+use crate::cert::bundles::OF_HOLDERS;
+use crate::cert::command::Cluster;
 use crate::config::{self, KRAFT_RELEASE, NewCluster, NewNode, Source, ZOOKEEPER_RELEASE};
 use crate::machine::host::HostRoot;
 use crate::machine::java;
@@ -12,6 +13,7 @@ use crate::machine::programs::quoted;
 use crate::model::Role;
 use crate::plan::java_flags::advised_release;
 use crate::security::cluster_key;
+use crate::security::holders::{AUTHORITY, beside, holders};
 use crate::setup::{Written, random_id, write_new_cluster};
 
 use super::common::fail;
@@ -76,7 +78,20 @@ fn write(source: &Source, path: &Path, args: &InitArgs) -> Result<String, String
     };
     let nodes = cluster.nodes()?;
     let written = write_new_cluster(path, &cluster)?;
-    Ok(format!("{}\n{}", files(path, &cluster, &written), next(source, path, &cluster, &nodes, args)))
+    let holders = if cluster.secured { share_authority(source)? } else { Vec::new() };
+    Ok(format!("{}\n{}", files(path, &cluster, &written), next(source, path, &cluster, &nodes, &holders, args)))
+}
+
+/// Returns the nodes that get the CA: none, unless this machine is a node.
+fn share_authority(source: &Source) -> Result<Vec<String>, String> {
+    let cluster = Cluster::load(source, None).map_err(|error| error.to_string())?;
+    let mut directory = cluster.shared_directory();
+    if directory.sharing.is_none() {
+        return Ok(Vec::new());
+    }
+    let shared = Cluster::change(&mut directory, |it| it.create(None, &[]));
+    shared.map_err(|error| format!("{error}; then run kafka-node cert create"))?;
+    Ok(holders(directory.nodes).iter().map(|node| node.name.to_string()).collect())
 }
 
 fn files(path: &Path, cluster: &NewCluster<'_>, written: &Written) -> String {
@@ -85,15 +100,14 @@ fn files(path: &Path, cluster: &NewCluster<'_>, written: &Written) -> String {
     let verb = if written.had_key { "kept the existing" } else { "wrote" };
     lines.push(format!("{verb} {}", cluster_key::file(path).display()));
     if cluster.secured {
-        let (certs, verb) =
-            (bundles::beside(path), if written.had_certificates { "completed the existing" } else { "wrote" });
+        let (certs, verb) = (beside(path), if written.had_certificates { "completed the existing" } else { "wrote" });
         lines.push(format!(
             "{verb} {}: the CA, and a bundle with a certificate and passwords for each node",
             certs.display()
         ));
         lines.push(format!(
             "\nKeep {} secret, and back it up: new nodes and users need it.",
-            certs.join("authority").display()
+            certs.join(AUTHORITY).display()
         ));
     } else {
         lines.push(format!("\n{PLAINTEXT_CAUTION}"));
@@ -101,7 +115,14 @@ fn files(path: &Path, cluster: &NewCluster<'_>, written: &Written) -> String {
     lines.join("\n")
 }
 
-fn next(source: &Source, path: &Path, cluster: &NewCluster<'_>, nodes: &[NewNode], args: &InitArgs) -> String {
+fn next(
+    source: &Source,
+    path: &Path,
+    cluster: &NewCluster<'_>,
+    nodes: &[NewNode],
+    holders: &[String],
+    args: &InitArgs,
+) -> String {
     let own_names = if source.node.is_some() { source.node.as_slice() } else { &source.host_names };
     let here = config::load(source).ok().map(|config| config.this_node().name.to_string());
     let (file, is_in_place) = (quoted(&path.to_string_lossy()), path == Path::new(DEFAULT_CONFIG));
@@ -117,12 +138,22 @@ fn next(source: &Source, path: &Path, cluster: &NewCluster<'_>, nodes: &[NewNode
     if !cluster.report_only {
         lines.push(format!("\n{REPORT_OFFER}"));
     }
+    if !holders.is_empty() {
+        lines.push(format!(
+            "\n{} get the CA, so that the cluster can lose any machine. Only root can read it there.",
+            holders.join(", ")
+        ));
+    }
     let mut heading = Some("\nCopy the files to the nodes; do not run init there:".to_owned());
     for node in nodes.iter().filter(|node| !(is_in_place && here.as_ref() == Some(&node.name))) {
         lines.extend(heading.take());
-        let (key, bundle) = (cluster_key::file(path), bundles::beside(path).join(&node.name));
-        let more: &[&Path] = if cluster.secured { &[&key, &bundle] } else { &[&key] };
-        lines.push(format!("  {}", copy_command(path, &node.address, more)));
+        let mut more = vec![cluster_key::file(path)];
+        more.extend(cluster.secured.then(|| beside(path).join(&node.name)));
+        if holders.contains(&node.name) {
+            more.extend(OF_HOLDERS.map(|name| beside(path).join(name)));
+        }
+        let more = Vec::from_iter(more.iter().map(PathBuf::as_path));
+        lines.push(format!("  {}", copy_command(path, &node.address, &more)));
     }
     let (quorum, latest) =
         if args.zookeeper { (Role::ZooKeeper, ZOOKEEPER_RELEASE) } else { (Role::Controller, KRAFT_RELEASE) };

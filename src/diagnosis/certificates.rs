@@ -35,7 +35,7 @@ pub(crate) fn certificate_finding(certificate: &ListenerCertificate, now: i64) -
     let whose = certificate.ending_authority.as_ref().map(|name| format!("its CA {name} "));
     let remedy = match certificate.source {
         StoreSource::Configuration if certificate.is_of_bundle => {
-            "run kafka-node cert renew where the CA is (cert import with one of your own), and copy the bundles"
+            "run kafka-node cert renew on a machine with the CA (cert import with one of your own), and copy the bundles"
                 .to_owned()
         }
         StoreSource::Configuration | StoreSource::Dynamic => {
@@ -69,7 +69,7 @@ pub(crate) fn certificate_finding(certificate: &ListenerCertificate, now: i64) -
                 Weight::Warn,
                 code,
                 text,
-                format!("if the {service} still serves the old certificate after a minute, restart this node"),
+                "if that lasts for a minute, run kafka-node check; restart this node only if that refuses nothing",
             ))
         }
         (None, _, Some(days))
@@ -78,6 +78,11 @@ pub(crate) fn certificate_finding(certificate: &ListenerCertificate, now: i64) -
             let ends = if days < 0 { "has expired".to_owned() } else { format!("expires in {days} days") };
             let text = format!("{place}: {}{ends}", whose.unwrap_or_default());
             Some(Finding::new(Weight::Warn, "certificate-expires", text, remedy))
+        }
+        (None, ..) if certificate.replaces_authority => {
+            let text = "the replacement of the CA is not finished, so the nodes still trust the former one";
+            let remedy = "take the remaining steps: kafka-node apply, the new CA for the clients, cert renew, cert withdraw, apply";
+            Some(Finding::new(Weight::Warn, "authority-unfinished", text, remedy))
         }
         (None, ..) if matches!(certificate.source, StoreSource::Dynamic | StoreSource::DynamicSecret) => {
             let text = format!("{place}: a dynamic setting of the {service} overrides the configured key store");

@@ -3,6 +3,7 @@
 //! Absent on purpose: the text for a terminal (`cli`).
 
 pub(crate) mod addresses;
+pub(crate) mod authority;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub mod node;

@@ -48,7 +48,7 @@ use crate::start_guard::patience::IN_FORECAST;
 use crate::start_guard::survey::{Site, inquire_directly};
 
 use super::stall::{self, Scope};
-use super::{certificates, overrides, racks, readers, secrets};
+use super::{authority, certificates, overrides, racks, readers, secrets};
 
 /// Timeout of all queries.
 const LIMIT: Duration = Duration::from_millis(3500);
@@ -268,6 +268,8 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         let certificates = spawn(move || certificates::findings(&config, ALL_BROKERS_LIMIT));
         let (config, user) = (plan.config.clone(), plan.facts.user.clone());
         let secrets = spawn(move || secrets::findings(&config, &user));
+        let config = plan.config.clone();
+        let authority = spawn(move || authority::finding(&config));
         let for_thread = plan.clone();
         let libraries = spawn(move || native_libraries(&for_thread));
         let config = plan.config.clone();
@@ -288,6 +290,7 @@ pub fn examine(config: Config, access: &HostAccess, running: Option<&StatusRepor
         findings.extend(overridden.wait(Deadline::after(LIMIT)).unwrap_or_default());
         findings.extend(certificates.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(secrets.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
+        findings.extend(authority.wait(Deadline::after(ALL_BROKERS_LIMIT)).flatten());
         findings.extend(libraries.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default());
         findings.extend(judge_release(plan, &others.wait(Deadline::after(ALL_BROKERS_LIMIT)).unwrap_or_default()));
         if usable {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kafka_node_core::node::{CertificateSeen, Reading};
 
-use crate::checks::Weight;
+use crate::checks::{Finding, Weight};
 use crate::cluster::watch::certificates::{self, ListenerCertificate, StoreSource, judge_stores, tls_listeners};
 use crate::diagnosis::certificates::certificate_finding;
 use crate::jvm::inputs::Inputs;
@@ -16,27 +16,40 @@ use crate::machine::clock::unix_seconds;
 use crate::model::{Role, Shortage};
 use crate::plan::Plan;
 use crate::security::access::AccessError;
+use crate::security::mistakes::new_authority;
 use crate::security::principal::Peers;
 
 pub(super) async fn examine(plan: &Plan) -> Reading {
     let examined = certificates::examine(&plan.config).await;
     certificates::remove_leftovers(&plan.config).await;
-    Reading::Certificates(examined.iter().map(seen).collect())
+    let mut all = Vec::new();
+    for certificate in &examined {
+        // The usual advice is a restart, which would cut this node off.
+        let is_untrusted = awaits_load(certificate) && would_be_rejected(plan.clone(), &certificate.listener).await;
+        let finding = match is_untrusted {
+            true => Some(new_authority(&plan.config).finding),
+            false => certificate_finding(certificate, unix_seconds().cast_signed()),
+        };
+        all.push(seen(certificate, finding));
+    }
+    Reading::Certificates(all)
 }
 
 /// `None` if the listener no longer needs it.
 pub(super) async fn load(plan: Arc<Plan>, listener: String) -> Option<Reading> {
     let examined = certificates::examine(&plan.config).await;
     let certificate = examined.iter().find(|it| it.listener == listener && awaits_load(it))?;
-    let (judged, name) = (Arc::clone(&plan), listener.clone());
-    let result = match spawn_blocking(move || has_unknown_authority(&judged, &name)).await {
-        Ok(Some(true)) => {
-            Err("it is from a CA that the nodes have not loaded yet, so it is not used: run kafka-node check"
-                .to_owned())
-        }
-        Ok(_) | Err(_) => certificates::reload(&plan.config, certificate).await,
+    let result = if would_be_rejected(Plan::clone(&plan), &listener).await {
+        Err("it is from a CA that the nodes have not loaded yet, so it is not used: run kafka-node check".to_owned())
+    } else {
+        certificates::reload(&plan.config, certificate).await
     };
     Some(Reading::CertificateLoaded { listener, result })
+}
+
+async fn would_be_rejected(plan: Plan, listener: &str) -> bool {
+    let listener = listener.to_owned();
+    matches!(spawn_blocking(move || has_unknown_authority(&plan, &listener)).await, Ok(Some(true)))
 }
 
 /// Whether the other nodes would reject the certificate of this listener. This node's JVM stands for theirs. Blocks.
@@ -53,8 +66,7 @@ fn awaits_load(certificate: &ListenerCertificate) -> bool {
     certificate.is_usable() && certificate.is_served == Some(false)
 }
 
-fn seen(certificate: &ListenerCertificate) -> CertificateSeen {
-    let finding = certificate_finding(certificate, unix_seconds().cast_signed());
+fn seen(certificate: &ListenerCertificate, finding: Option<Finding>) -> CertificateSeen {
     let shown = finding.filter(|finding| matches!(finding.weight, Weight::Refuse | Weight::Warn));
     let mut digest = DefaultHasher::new();
     certificate.hash(&mut digest);

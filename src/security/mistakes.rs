@@ -101,9 +101,9 @@ pub(crate) fn during_roll(
     found
 }
 
-fn new_authority(config: &Config) -> Mistake {
+pub(crate) fn new_authority(config: &Config) -> Mistake {
     let text = "the certificate is from a CA that this node did not trust at its start: after a restart the other nodes would reject it";
-    let remedy = "go back to a certificate of the old CA (kafka-node cert keeps the key stores in authority/former), \
+    let remedy = "go back to a certificate of the old CA (authority/former has the key stores, or that CA's key), \
                   and run kafka-node roll restart with the new trust store first; or stop all nodes, and start them";
     // An operator who manages the stores may have reloaded them with `kafka-configs.sh`.
     let doubt = if config.security.enabled { Doubt::None } else { Doubt::Always };

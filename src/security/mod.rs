@@ -7,6 +7,7 @@ pub(crate) mod chain;
 pub mod cluster_key;
 pub(crate) mod der;
 pub(crate) mod file;
+pub(crate) mod holders;
 pub(crate) mod issuer_rule;
 pub mod jaas;
 pub(crate) mod keystore;

@@ -13,11 +13,12 @@ use std::path::{Path, PathBuf};
 use tokio_rustls::rustls::pki_types::UnixTime;
 use toml::Table;
 
-use crate::cert::bundles::{self, Changes, Directory};
+use crate::cert::bundles::{Changes, Directory};
 use crate::config::{self, DEFAULT_FILE, NewCluster, Node, REPORT_ONLY};
 use crate::machine::atomic_write::{create_whole, edit_whole, remove_whole};
 use crate::security::cluster_key;
 use crate::security::file::is_missing;
+use crate::security::holders::beside;
 
 /// This file exists beside the configuration while `init` writes the certificates.
 const UNFINISHED: &str = ".init-unfinished";
@@ -57,7 +58,7 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
         nodes.push(config::read(&files, Some(&new.name), &[]).map_err(reason)?.this_node().clone());
     }
 
-    let (certs, unfinished) = (bundles::beside(path), path.with_file_name(UNFINISHED));
+    let (certs, unfinished) = (beside(path), path.with_file_name(UNFINISHED));
     let had_certificates = !is_missing(&certs);
     if cluster.secured
         && fs::read_dir(&certs).is_ok_and(|mut entries| entries.next().is_some())
@@ -92,7 +93,7 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
 
 fn create_bundles(path: &Path, nodes: &[Node]) -> Result<(), String> {
     let (now, changes) = (UnixTime::now(), Changes::default());
-    let mut directory = Directory { path, nodes, installed: &[], served: Vec::new(), now, changes };
+    let mut directory = Directory { path, nodes, installed: &[], served: Vec::new(), sharing: None, now, changes };
     directory.create_for_new_cluster().map_err(|error| error.to_string())
 }
 

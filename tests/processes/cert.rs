@@ -295,7 +295,7 @@ fn a_lost_authority_is_replaced_on_a_node_that_has_only_its_bundle() {
     let (login, old) = (desk.read("one/kafka.login"), desk.read("ca.pem"));
     desk.shell("rm -r certs/authority certs/two certs/*.*");
     desk.run("cert renew", 1, "cert new-authority");
-    desk.run("cert new-authority", 0, "two/*");
+    desk.run("cert new-authority", 0, "two/truststore.p12 root@");
     assert!(desk.read("ca.pem").starts_with(&old) && desk.read("ca.pem") != old);
     desk.run("cert withdraw", 1, "cert renew first");
     desk.run("cert renew", 0, "");
@@ -324,6 +324,7 @@ fn client_keeps_its_password_prints_none_and_follows_the_ca() {
     }
     assert_eq!(settings()["bootstrap.servers"], "One.example:9094");
 
+    assert!(text("properties").contains("\nacks=all\n"));
     assert!(text("properties").contains("\nsend.buffer.bytes=-1\n") && !text("properties").contains("timeout"));
     desk.run("cert client app --producer", 0, "");
     assert!(text("properties").contains("\nrequest.timeout.ms=3500\n"));

@@ -9,6 +9,7 @@ mod disks;
 mod expired;
 mod guard;
 mod history;
+mod holders;
 mod http;
 mod logs;
 mod node;

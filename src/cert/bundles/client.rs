@@ -16,7 +16,10 @@ use super::secrets::{PUBLIC_PASSWORD, login_properties};
 use super::{CA, CLIENTS, Directory, Result, TRUST_STORE, about, issue, make_directory};
 
 const MECHANISM: &str = "SCRAM-SHA-512";
+const PASSWORD: &str = "sasl.password";
 
+/// Before Kafka 3.0, Java waits only for the leader by default.
+const JAVA_ACKS: &str = "acks=all\n";
 /// Java's default buffers allow 64 or 128 kB for each round trip. librdkafka already lets Linux choose the size.
 const JAVA_BUFFERS: &str = "send.buffer.bytes=-1\nreceive.buffer.bytes=-1\n";
 /// A connection gets twice the time after a failure, because its login needs about six round trips.
@@ -40,7 +43,7 @@ pub(crate) enum Timeouts {
 }
 
 pub(crate) struct ClientFiles {
-    /// Properties with the CA inside. Later commands read the password here.
+    /// Properties with the CA inside.
     pub java: PathBuf,
     /// A JSON object with the CA inside. librdkafka has no file format, but each of its bindings takes a map.
     pub librdkafka: PathBuf,
@@ -56,17 +59,30 @@ impl Directory<'_> {
         ClientFiles { java: file("properties"), librdkafka: file("json"), kcat: file("kcat"), scram: file("scram") }
     }
 
+    /// The first file of `user` that exists, and its text. It may be a copy of the application's own.
+    fn client_file(&self, user: &str) -> Result<Option<(PathBuf, String)>> {
+        let ClientFiles { java, librdkafka, kcat, .. } = self.client_files(user);
+        let Some(file) = [java, librdkafka, kcat].into_iter().find(|it| !is_missing(it)) else { return Ok(None) };
+        let text = String::from_utf8_lossy(&read_file(&file)?).into_owned();
+        Ok(Some((file, text)))
+    }
+
     /// The password that an earlier command has written for `user`.
     pub fn client_password(&self, user: &str) -> Result<Option<String>> {
-        let file = self.client_files(user).java;
-        if is_missing(&file) {
-            return Ok(None);
-        }
-        let text = String::from_utf8_lossy(&read_file(&file)?).into_owned();
-        let rest = text.split_once(&format!("username=\"{user}\" password=\"")).map(|(_, rest)| rest);
-        match rest.and_then(|rest| rest.split_once('"')) {
-            Some((password, _)) if !password.is_empty() && password.chars().all(|it| it.is_ascii_alphanumeric()) => {
-                Ok(Some(password.to_owned()))
+        let Some((file, text)) = self.client_file(user)? else { return Ok(None) };
+        let ClientFiles { java, librdkafka, .. } = self.client_files(user);
+        let password = if file == java {
+            let rest = text.split_once(&format!("username=\"{user}\" password=\"")).map(|(_, rest)| rest);
+            rest.and_then(|rest| rest.split_once('"')).map(|(password, _)| password.to_owned())
+        } else if file == librdkafka {
+            let settings = serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default();
+            settings[PASSWORD].as_str().map(str::to_owned)
+        } else {
+            text.lines().find_map(|line| line.strip_prefix(PASSWORD)?.strip_prefix('=')).map(str::to_owned)
+        };
+        match password {
+            Some(password) if !password.is_empty() && password.chars().all(|it| it.is_ascii_alphanumeric()) => {
+                Ok(Some(password))
             }
             Some(_) | None => {
                 Err(about(&file, "it has no password of kafka-node cert; restore it, or add --new-password"))
@@ -76,8 +92,10 @@ impl Directory<'_> {
 
     /// The timeouts that an earlier command has written for `user`.
     pub fn client_timeouts(&self, user: &str) -> Timeouts {
-        let text = read_file(&self.client_files(user).java).unwrap_or_default();
-        if String::from_utf8_lossy(&text).contains(JAVA_PRODUCER) { Timeouts::ForProducer } else { Timeouts::OfLibrary }
+        let (_, text) = self.client_file(user).ok().flatten().unwrap_or_default();
+        let [(of_librdkafka, _), ..] = LIBRDKAFKA_PRODUCER;
+        let is_producer = text.contains(JAVA_PRODUCER) || text.contains(of_librdkafka);
+        if is_producer { Timeouts::ForProducer } else { Timeouts::OfLibrary }
     }
 
     /// Fails unless this directory has a usable CA.
@@ -101,7 +119,7 @@ impl Directory<'_> {
             Timeouts::ForProducer => (JAVA_PRODUCER, &LIBRDKAFKA_PRODUCER[..]),
         };
         let java = format!(
-            "bootstrap.servers={servers}\n{JAVA_BUFFERS}{java_timeouts}{}\
+            "bootstrap.servers={servers}\n{JAVA_ACKS}{JAVA_BUFFERS}{java_timeouts}{}\
              # Clients before Kafka 2.7 read no PEM. Give them {TRUST_STORE}, and replace the two lines below by\n\
              # ssl.truststore.type=PKCS12, ssl.truststore.location=FILE and ssl.truststore.password={PUBLIC_PASSWORD}.\n\
              ssl.truststore.type=PEM\nssl.truststore.certificates={}\n",
@@ -113,7 +131,7 @@ impl Directory<'_> {
             ("security.protocol", "SASL_SSL"),
             ("sasl.mechanism", MECHANISM),
             ("sasl.username", user),
-            ("sasl.password", &password),
+            (PASSWORD, &password),
             // Before 2.0, librdkafka checks no host name by default.
             ("ssl.endpoint.identification.algorithm", "https"),
         ]);

@@ -9,13 +9,12 @@ use rcgen::{
 use ring::rand::{SystemRandom, generate};
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, UnixTime};
 
+use crate::security::holders::AUTHORITY_NAME;
 use crate::security::keystore::Identity;
 use crate::security::pem;
 
 use super::{CertError, DAY, Der, Result};
 
-/// The beginning of the common name.
-pub(super) const AUTHORITY_NAME: &str = "kafka-node authority";
 pub(super) const AUTHORITY_DAYS: u32 = 3650;
 
 /// An authority whose key is at hand. Its subject follows from the key, so all of its certificates are interchangeable.

@@ -8,10 +8,12 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)] // effects, for the reason above
 
 mod client;
+mod elsewhere;
 mod issue;
 mod read;
 mod replace;
 mod secrets;
+mod sharing;
 
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
@@ -20,7 +22,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
-use ring::digest::{SHA256, digest};
 use thiserror::Error;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
@@ -30,22 +31,27 @@ use crate::machine::atomic_write::{create_whole, edit_whole};
 use crate::model::NodeName;
 use crate::security::access::AccessError;
 use crate::security::bundle::{CLIENTS, FILES};
-use crate::security::file::{is_missing, read_file};
+use crate::security::file::{hash, is_missing, read_file};
+use crate::security::holders::{AUTHORITY, HISTORY, is_of_kafka_node};
 use crate::security::keystore::Identity;
 use crate::security::pkcs12::{self, Pkcs12Error};
 use crate::security::{chain, pem, tls};
 
 pub(crate) use client::Timeouts;
+use elsewhere::KEY_ELSEWHERE;
 use issue::{AUTHORITY_DAYS, Signer};
 pub(crate) use read::{Summary, summaries};
 pub(crate) use secrets::Passwords;
 use secrets::{PUBLIC_PASSWORD, Secrets};
+pub(crate) use sharing::Sharing;
 
-const AUTHORITY: &str = "authority";
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const SECRETS: &str = "secrets.json";
+const MARKS: &str = "stores";
 const ADMIN: &str = "admin.properties";
+/// What each holder of the CA has beside its bundle. The history is last, so that it claims no unfinished copy.
+pub(crate) const OF_HOLDERS: [&str; 5] = [AUTHORITY, CA, TRUST_STORE, ADMIN, HISTORY];
 /// In seconds.
 const DAY: u32 = 24 * 3600;
 /// By default a certificate lasts as long as its CA, which must have this many days left.
@@ -87,6 +93,8 @@ pub(crate) struct Directory<'a> {
     pub installed: &'a [PathBuf],
     /// The certificates that nodes have shown at their ports, as far as this machine has asked and reached them.
     pub served: Vec<(NodeName, Vec<Der>)>,
+    /// `None` if only this directory has the CA.
+    pub sharing: Option<Sharing<'a>>,
     pub now: UnixTime,
     pub changes: Changes,
 }
@@ -95,11 +103,6 @@ struct Authority {
     secrets: Secrets,
     trusted: Vec<Der>,
     _lock: Flock<File>,
-}
-
-/// The directory that belongs to a configuration file.
-pub(crate) fn beside(config_file: &Path) -> PathBuf {
-    config_file.with_file_name("certs")
 }
 
 impl Directory<'_> {
@@ -112,11 +115,27 @@ impl Directory<'_> {
         let authority = self.open()?;
         self.complete_clients(&authority)?;
         let of_new_nodes = [hosts, &self.aliases(&authority)].concat();
-        for node in self.nodes {
+        let (elsewhere, here): (Vec<&Node>, Vec<&Node>) = self.nodes.iter().partition(|it| self.has_key_elsewhere(it));
+        if !elsewhere.is_empty() {
+            self.changes.notes.push(format!(
+                "Another machine has made the key of {}. For a new machine with such a name, run kafka-node cert renew NAME.",
+                Vec::from_iter(elsewhere.iter().map(|node| node.name.as_str())).join(", ")
+            ));
+        }
+        for node in here {
             let own = match self.present(&authority, node)? {
                 Some(own) => own,
                 None => {
                     let (signer, _, left) = self.signer(&authority, node)?;
+                    let is_of_former =
+                        |chain: &Vec<Der>| is_of_kafka_node(&chain[0]) && !is_issued_by(&chain[0], &signer);
+                    if self.served_by(node).any(is_of_former) {
+                        self.changes.notes.push(format!(
+                            "{} runs with a certificate of the former CA. When all nodes trust the new one, run kafka-node cert renew.",
+                            node.name
+                        ));
+                        continue;
+                    }
                     if left < days.unwrap_or(FEWEST_DAYS) {
                         let text = format!("the CA expires in {left} days; run kafka-node cert renew first");
                         return Err(CertError::Refused(text));
@@ -164,8 +183,8 @@ impl Directory<'_> {
         let aliases = self.aliases(&authority);
         for node in nodes {
             let (signer, index, mut left) = self.signer(&authority, node)?;
-            let old = self.present(&authority, node)?;
-            if old.as_ref().is_some_and(|old| !read::is_of_kafka_node(&old.chain[0])) {
+            let old = self.latest_chain(&authority, node)?;
+            if old.as_ref().is_some_and(|old| !is_of_kafka_node(&old[0])) {
                 let name = &node.name;
                 self.changes.notes.push(format!("{name} has another CA: use kafka-node cert import {name}"));
                 continue;
@@ -179,8 +198,7 @@ impl Directory<'_> {
                 left = AUTHORITY_DAYS;
             }
             // Clients may still use the old names, and Kafka reloads no certificate that lacks one.
-            let served = self.served_by(node).find(|chain| tls::is_trusted(chain, &authority.trusted, self.now));
-            let kept = old.map(|old| old.chain).as_ref().or(served).map(|chain| read::names_in(&chain[0]));
+            let kept = old.map(|chain| read::names_in(&chain[0]));
             if kept.is_none() {
                 let (name, names) = (&node.name, read::names_of(node, &[&aliases, hosts].concat()).join(", "));
                 self.changes.notes.push(format!("{name} had no certificate here; its new one has the names {names}."));
@@ -234,10 +252,15 @@ impl Directory<'_> {
         Ok(())
     }
 
-    /// The names beside their own that all present certificates have, such as that of a load balancer.
+    /// The names beside their own that all known certificates have, such as that of a load balancer.
     fn aliases(&self, authority: &Authority) -> Vec<String> {
         let more = |node: &Node| {
-            let mut names = read::names_in(&self.present(authority, node).ok()??.chain[0]);
+            // An operator removes names by deleting the key store.
+            let chain = match self.is_key_elsewhere(node) {
+                true => self.latest_chain(authority, node).ok()??,
+                false => self.present(authority, node).ok()??.chain,
+            };
+            let mut names = read::names_in(&chain[0]);
             names.retain(|name| !read::names_of(node, &[]).contains(name));
             Some(names)
         };
@@ -257,7 +280,7 @@ impl Directory<'_> {
         let files = inner.chain(self.installed.iter().cloned()).flat_map(|it| FILES.map(|name| it.join(name)));
         match files.chain([CA, ADMIN, TRUST_STORE].map(|name| self.path.join(name))).find(|file| file.exists()) {
             Some(file) if is_missing(&home) => Err(CertError::Refused(format!(
-                "{} exists, but {} does not; run this command where the CA is, or name its place with --dir. \
+                "{} exists, but {} does not; run this command where the CA is, such as on a quorum member, or name its place with --dir. \
                  A second CA would not work with the first one; only if that is lost: kafka-node cert new-authority",
                 file.display(),
                 home.display()
@@ -284,7 +307,7 @@ impl Directory<'_> {
         };
         write().map_err(|error| about(&home, error))?;
         self.changes.notes.push(format!(
-            "Keep {} secret, and back it up: adding a node and renewing need it, but no node does.\n\
+            "Keep {} secret, and back it up: adding a node and renewing need it.\n\
              Clients need {CA}, or {TRUST_STORE} (password {PUBLIC_PASSWORD}). {ADMIN} logs Kafka's tools in as admin.",
             home.display()
         ));
@@ -314,7 +337,9 @@ impl Directory<'_> {
                 ),
             ));
         }
-        Ok(Authority { secrets, trusted: read::pem_certificates(&home.join(CA))?, _lock: lock })
+        let authority = Authority { secrets, trusted: read::pem_certificates(&home.join(CA))?, _lock: lock };
+        self.require_current(&authority)?;
+        Ok(authority)
     }
 
     /// The authority's key, the index of its certificate among the trusted ones, and the days that this has left.
@@ -361,13 +386,16 @@ impl Directory<'_> {
         let store = self.path.join(TRUST_STORE);
         self.add(&self.path.join(CA), &pem::of_certificates(trusted), 0o644)?;
         self.add(&store, &pkcs12::trust_store(trusted, PUBLIC_PASSWORD)?, 0o644)?;
-        self.set(&self.path.join(ADMIN), &secrets.admin_properties(&store.to_string_lossy()))
+        let on_holders = self.sharing.map_or(store, |it| it.there.join(TRUST_STORE));
+        self.set(&self.path.join(ADMIN), &secrets.admin_properties(&on_holders.to_string_lossy()))
     }
 
     fn complete_bundle(&mut self, authority: &Authority, node: &Node, own: &Identity) -> Result<()> {
         let (bundle, Authority { secrets, trusted, .. }) = (self.bundle(node), authority);
         make_directory(&bundle).map_err(|error| about(&bundle, error))?;
         self.add(&bundle.join(KEY_STORE), &pkcs12::key_store(own, &secrets.store)?, 0o600)?;
+        let _ = fs::remove_file(bundle.join(KEY_ELSEWHERE));
+        self.note_issued(node, &own.chain)?;
         let (file, store) = (bundle.join(TRUST_STORE), pkcs12::trust_store(trusted, &secrets.store)?);
         if !read::store(&file, &secrets.store).is_ok_and(|old| trusted.iter().all(|it| old.trusted.contains(it))) {
             self.replace(&file, &store)?;
@@ -385,13 +413,15 @@ impl Directory<'_> {
     }
 
     fn replace_key(&mut self, authority: &Authority, node: &Node, new: &Identity) -> Result<()> {
-        if let Some(old) = self.present(authority, node)? {
-            if read::issuers(&old.chain, &authority.trusted) != read::issuers(&new.chain, &authority.trusted) {
+        if let Some(old) = self.latest_chain(authority, node)? {
+            let changes_authority =
+                read::issuers(&old, &authority.trusted) != read::issuers(&new.chain, &authority.trusted);
+            if changes_authority && !self.is_key_elsewhere(node) && self.present(authority, node)?.is_some() {
                 self.keep_former(node)?;
             }
             self.replace(&self.bundle(node).join(KEY_STORE), &pkcs12::key_store(new, &authority.secrets.store)?)?;
-            let names = |it: &Identity| (tls::subject(&it.chain[0]), read::names_in(&it.chain[0]));
-            self.changes.notes.push(match names(&old) == names(new) {
+            let names = |chain: &[Der]| (tls::subject(&chain[0]), read::names_in(&chain[0]));
+            self.changes.notes.push(match names(&old) == names(&new.chain) {
                 true => format!(
                     "{} serves the new certificate a minute after it has the file, without a restart, if it already serves these names; also if the old one has expired.",
                     node.name
@@ -437,14 +467,18 @@ impl Directory<'_> {
         Ok(())
     }
 
-    /// Keeps the digest of each store and login. The Ansible role replaces no other one, which may be newer.
+    /// Keeps the digest of each store and login. Neither a holder nor the Ansible role replaces another, which may be newer.
     fn remember(&self, file: &Path, content: &[u8]) -> Result<()> {
         if ![KEY_STORE, TRUST_STORE, KAFKA_LOGIN].iter().any(|name| file.ends_with(name)) {
             return Ok(());
         }
-        let all = self.path.join(AUTHORITY).join("stores");
-        let mark = all.join(issue::hex(digest(&SHA256, content).as_ref()));
-        make_directory(&all).and_then(|()| fs::write(&mark, "")).map_err(|error| about(&mark, error))
+        let mark = self.mark_of(content);
+        let made = make_directory(&self.path.join(AUTHORITY).join(MARKS));
+        made.and_then(|()| fs::write(&mark, "")).map_err(|error| about(&mark, error))
+    }
+
+    fn mark_of(&self, content: &[u8]) -> PathBuf {
+        self.path.join(AUTHORITY).join(MARKS).join(issue::hex(&hash(content)))
     }
 
     /// Keeps the owner, because a node may run with this very file.

@@ -16,7 +16,6 @@ use crate::security::file::read_file;
 use crate::security::keystore::{self, Certificates, Identity};
 use crate::security::{pem, tls};
 
-use super::issue::AUTHORITY_NAME;
 use super::{DAY, Der, FILES, KEY_STORE, Result, STORE_PASSWORD, TRUST_STORE, about};
 
 /// A certificate, as `cert show` prints it.
@@ -39,7 +38,7 @@ pub(crate) fn summaries(bundle: &Path, node: &Node, now: UnixTime) -> Result<Vec
             return Err(about(&file, "the file is empty; run kafka-node cert create, and copy the bundle again"));
         }
     }
-    let password = String::from_utf8_lossy(&read_file(&bundle.join(STORE_PASSWORD))?).trim().to_owned();
+    let password = store_password(bundle)?;
     let (own, trusted) = (identity(bundle, &password)?, store(&bundle.join(TRUST_STORE), &password)?.trusted);
     let valid =
         Vec::from_iter(trusted.iter().filter(|it| tls::expiry(it) >= Some(now.as_secs().cast_signed())).cloned());
@@ -67,6 +66,15 @@ pub(crate) fn summaries(bundle: &Path, node: &Node, now: UnixTime) -> Result<Vec
         between.filter(|it| roots(std::slice::from_ref(it)).is_empty()).map(|it| summary(&it, KEY_STORE)).collect();
     let first = Summary { node: Some(node.name.to_string()), problem, ..summary(&own.chain[0], KEY_STORE) };
     Ok([first].into_iter().chain(between).chain(trusted.iter().map(|it| summary(it, TRUST_STORE))).collect())
+}
+
+fn store_password(bundle: &Path) -> Result<String> {
+    Ok(String::from_utf8_lossy(&read_file(&bundle.join(STORE_PASSWORD))?).trim().to_owned())
+}
+
+/// As [`identity`], with the password that the bundle has.
+pub(super) fn own_identity(bundle: &Path) -> Result<Identity> {
+    identity(bundle, &store_password(bundle)?)
 }
 
 pub(super) fn store(file: &Path, password: &str) -> Result<Certificates> {
@@ -176,11 +184,6 @@ pub(super) fn issuers(chain: &[Der], trusted: &[Der]) -> Vec<Der> {
     }
     found.retain(|it| trusted.contains(it));
     found
-}
-
-/// Whether an authority of `kafka-node cert` has issued it.
-pub(super) fn is_of_kafka_node(der: &Der) -> bool {
-    chain::parse(der).is_ok_and(|it| it.issuer().to_string().starts_with(&format!("CN={AUTHORITY_NAME} ")))
 }
 
 /// OpenSSL, unlike Java, accepts only a chain that ends at one of these.

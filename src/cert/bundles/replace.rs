@@ -10,6 +10,7 @@ use std::path::Path;
 use crate::config::Node;
 use crate::machine::atomic_write::create_whole;
 use crate::security::file::{is_missing, read_file};
+use crate::security::holders::is_of_kafka_node;
 use crate::security::{pkcs12, tls};
 
 use super::issue::Signer;
@@ -19,7 +20,7 @@ use super::{
     TRUST_STORE, ZOOKEEPER_JAAS, about, make_directory, read,
 };
 
-const FORMER: &str = "former";
+pub(super) const FORMER: &str = "former";
 
 impl Directory<'_> {
     /// Makes new passwords, and puts them into the bundles and the administrator's file.
@@ -31,8 +32,7 @@ impl Directory<'_> {
         self.replace(&self.path.join(AUTHORITY).join(SECRETS), &text)?;
         self.complete_clients(&authority)?;
         for node in self.nodes {
-            let bundle = self.bundle(node);
-            make_directory(&bundle).map_err(|error| about(&bundle, error))?;
+            let bundle = self.make_bundle(node)?;
             authority.secrets.files().iter().try_for_each(|(name, text)| self.set(&bundle.join(name), text))?;
         }
         Ok(())
@@ -53,14 +53,15 @@ impl Directory<'_> {
         // The other nodes keep their keys until all trust the new authority.
         let store = pkcs12::trust_store(&authority.trusted, &authority.secrets.store)?;
         for node in self.nodes {
-            let bundle = self.bundle(node);
-            make_directory(&bundle).map_err(|error| about(&bundle, error))?;
+            let bundle = self.make_bundle(node)?;
             self.add(&bundle.join(TRUST_STORE), &store, 0o600)?;
         }
         // The key comes last, so that it signs nothing that the stores reject.
         let (file, key) = (self.path.join(AUTHORITY).join(CA_KEY), signer.key_pem());
         if is_missing(&file) {
             create_whole(&file, key.as_bytes(), 0o600).map_err(|error| about(&file, error))?;
+        } else {
+            self.keep_former_key(&file)?;
         }
         self.replace(&file, key.as_bytes())?;
         self.changes.notes.push(format!(
@@ -77,6 +78,14 @@ impl Directory<'_> {
         let folder = self.path.join(AUTHORITY).join(FORMER).join(node.name.as_str());
         let copy = || fs::copy(self.bundle(node).join(KEY_STORE), folder.join(KEY_STORE)).map(drop);
         make_directory(&folder).and_then(|()| copy()).map_err(|error| about(&folder, error))
+    }
+
+    /// Keeps the key of the CA that is replaced. It is the way back for a holder that lacks the nodes' key stores.
+    fn keep_former_key(&self, key: &Path) -> Result<()> {
+        let folder = self.path.join(AUTHORITY).join(FORMER);
+        let text = read_file(key)?;
+        let keep = || create_whole(&folder.join(CA_KEY), &text, 0o600);
+        make_directory(&folder).and_then(|()| keep()).map_err(|error| about(&folder, error))
     }
 
     fn of_any_bundle(&self) -> Result<(Secrets, Vec<Der>)> {
@@ -98,13 +107,13 @@ impl Directory<'_> {
         for node in self.nodes {
             let unknown =
                 || about(&self.bundle(node), "this node's certificate is not here: run kafka-node cert renew first");
-            issuers
-                .extend(read::issuers(&self.present(&authority, node)?.ok_or_else(unknown)?.chain, &authority.trusted));
+            let chain = self.latest_chain(&authority, node)?.ok_or_else(unknown)?;
+            issuers.extend(read::issuers(&chain, &authority.trusted));
         }
         let key = self.path.join(AUTHORITY).join(CA_KEY);
         let (kept, unused): (Vec<Der>, Vec<Der>) =
             authority.trusted.iter().cloned().partition(|it| issuers.contains(it));
-        if unused.iter().any(|it| signs_with(it, &key)) && kept.iter().any(read::is_of_kafka_node) {
+        if unused.iter().any(|it| signs_with(it, &key)) && kept.iter().any(is_of_kafka_node) {
             let text = "no node has a certificate of the new CA yet: run kafka-node cert renew first";
             return Err(CertError::Refused(text.to_owned()));
         }

@@ -9,6 +9,7 @@
 mod reload;
 mod requests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ use crate::machine::host::{self, HostRoot};
 use crate::model::{NodeName, Role, without_brackets};
 use crate::security::access::{AccessError, Settings, StoreContent, StoreSettings};
 use crate::security::file::read_file;
+use crate::security::holders::is_of_kafka_node;
 use crate::security::issuer_rule::IssuerRule;
 use crate::security::keystore::Identity;
 use crate::security::listener_stores::{Harm, ListenerStores, Verdict};
@@ -64,6 +66,8 @@ pub struct ListenerCertificate {
     pub ending_authority: Option<String>,
     /// `kafka-node cert` has made the store.
     pub is_of_bundle: bool,
+    /// It is the listener between the brokers, and its store trusts several CAs of `kafka-node cert`.
+    pub replaces_authority: bool,
     /// Why other nodes or clients would reject the certificate in the store, or why the store cannot be read.
     pub problem: Option<AccessError>,
     pub harm: Harm,
@@ -293,11 +297,14 @@ impl ListenerSettings {
     async fn read(self, served: Option<CertificateDer<'static>>) -> Option<(ListenerCertificate, Option<Identity>)> {
         let (role, listener) = (self.role, self.listener.name.clone());
         let of_bundle = self.config.security.bundle.join(KEY_STORE);
+        let is_between_brokers = self.listener.between_brokers;
         let judged = spawn_blocking(move || self.judge(served.as_ref())).await;
         let (Verdict { identity, trusted, problem, harm }, key_store) = judged.ok()?;
         let (key_store, leaf) = (key_store?, identity.as_ref().and_then(|it| it.chain.first()));
         let end = identity.as_ref().and_then(|it| tls::end(&it.chain, &trusted));
+        let authorities = BTreeSet::from_iter(trusted.iter().filter(|it| is_of_kafka_node(it)).map(tls::subject));
         let certificate = ListenerCertificate {
+            replaces_authority: is_between_brokers && authorities.len() > 1,
             role,
             listener,
             file: key_store.name(),

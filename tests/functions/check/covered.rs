@@ -9,7 +9,11 @@ use crate::codes::of_check;
 const ELSEWHERE: &[&str] = &[
     "address-gone",
     "anonymous-super-user",
+    "authority-missing",
     "authority-not-loaded",
+    "authority-single",
+    "authority-unfinished",
+    "authority-unneeded",
     "authorizer-needs-zookeeper",
     "broker-override",
     "brokers-denied",

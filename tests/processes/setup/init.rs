@@ -150,24 +150,34 @@ fn files_below(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn each_node_gets_its_own_files_and_no_other_secret() {
+fn each_node_gets_its_own_files_and_only_a_quorum_member_the_ca() {
     let bundle = ["kafka.login", "keystore.p12", "store.password", "truststore.p12", "zookeeper.jaas"];
+    let of_holders = ["_history", "admin.properties", "ca.pem", "truststore.p12"].map(|file| format!("certs/{file}"));
     for (name, options) in [("kafka-node.toml", ""), ("a b.toml", ""), ("kafka-node.toml", "--plaintext")] {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("it's here").join(name);
-        let said = init(&file, &format!("k1 k2 k3 {options}")).1;
+        let said = init(&file, &format!("k1 k2 k3 k4 {options}")).1;
         let copies = Vec::from_iter(said.lines().filter(|line| line.contains("| ssh ")));
-        assert_eq!(copies.len(), 3, "{said}");
+        assert_eq!(copies.len(), 4, "{said}");
         // Each host is a directory.
         let ssh = r#"ssh() { sh -c "$(echo "$2" | sed "s,/etc/kafka-node,$PWD/$1,g")"; }"#;
         let script = format!("{ssh}\n{}", copies.join("\n"));
         let copied = Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().expect("a shell");
         assert!(copied.status.success() && copied.stderr.is_empty(), "{copied:?}");
-        for node in ["k1", "k2", "k3"] {
+        for node in ["k1", "k2", "k3", "k4"] {
             let there = dir.path().join(format!("root@{node}"));
             let own = bundle.iter().filter(|_| options.is_empty()).map(|file| format!("certs/{node}/{file}"));
-            let secrets = Vec::from_iter(own.chain(["cluster.key".to_owned()]));
-            assert_eq!(files_below(&there), [&secrets[..], &["kafka-node.toml".to_owned()]].concat());
+            let mut secrets = Vec::from_iter(own.chain(["cluster.key".to_owned()]));
+            let mut expected = vec!["kafka-node.toml".to_owned()];
+            if options.is_empty() && node != "k4" {
+                let authority = files_below(&file.with_file_name("certs/authority"));
+                expected
+                    .extend(authority.iter().map(|file| format!("certs/authority/{file}")).chain(of_holders.clone()));
+                secrets.extend(["certs/authority/ca.key", "certs/admin.properties"].map(str::to_owned));
+                assert!(text(&there.join("certs/admin.properties")).contains("=/etc/kafka-node/certs/truststore.p12"));
+            }
+            let expected = std::collections::BTreeSet::from_iter(expected.into_iter().chain(secrets.clone()));
+            assert_eq!(files_below(&there), Vec::from_iter(expected));
             assert_eq!(text(&there.join("kafka-node.toml")), text(&file));
             for secret in &secrets {
                 assert_eq!(fs::read(there.join(secret)).ok(), fs::read(file.with_file_name(secret)).ok());
@@ -176,6 +186,14 @@ fn each_node_gets_its_own_files_and_no_other_secret() {
         }
         assert!(!said.contains(text(&file.with_file_name("cluster.key")).trim()), "{said}");
     }
+}
+
+#[test]
+fn a_workstation_keeps_the_ca() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let said = init(&dir.path().join("a.toml"), "k2 k3 k4").1;
+    let copies = Vec::from_iter(said.lines().filter(|line| line.contains("| ssh ")));
+    assert!(copies.len() == 3 && copies.iter().all(|line| !line.contains("authority")), "{said}");
 }
 
 #[test]

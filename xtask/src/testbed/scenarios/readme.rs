@@ -247,10 +247,12 @@ impl<'a> Readme<'a> {
     }
 }
 
-/// The service can read its files, and no other user can.
+/// The service can read its files, and no other user can. Only root can read the CA.
 fn has_only_its_own_secrets(node: Node<'_>) -> Result<()> {
-    let found = node.shell("cd /etc/kafka-node; ls certs; stat -c '%U:%G %a' kafka-node.toml cluster.key certs/*/*")?;
-    let expected = format!("{node}\n{}{}", "root:kafka 640\n".repeat(2), "kafka:kafka 600\n".repeat(5));
+    let files = format!("kafka-node.toml cluster.key certs/{node}/* certs/authority certs/admin.properties");
+    let found = node.shell(&format!("cd /etc/kafka-node; ls -d certs/kafkanode*; stat -c '%U:%G %a' {files}"))?;
+    let of_service = ["root:kafka 640\n".repeat(2), "kafka:kafka 600\n".repeat(5)].concat();
+    let expected = format!("certs/{node}\n{of_service}root:root 700\nroot:root 600");
     ensure!(found.trim() == expected.trim(), "{node} has other files or modes:\n{found}");
     Ok(())
 }
