@@ -130,7 +130,10 @@ impl Past {
             assert!(!is_ok && said.contains(why) && said.contains("add --new-password"), "{said}");
         };
         self.run(bed, 1, &command, "keeps its password");
+        fs::remove_file(&file).expect("removed");
+        self.run(bed, 1, &command, "keeps its password");
         fs::rename(&file, &first).expect("renamed");
+        ["json", "kcat"].into_iter().for_each(|kind| fs::remove_file(file.with_extension(kind)).expect("removed"));
         is_refused("the user app exists");
         reads(&first, ALL);
 
