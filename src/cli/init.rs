@@ -100,7 +100,8 @@ fn files(path: &Path, cluster: &NewCluster<'_>, written: &Written) -> String {
     let verb = if written.had_key { "kept the existing" } else { "wrote" };
     lines.push(format!("{verb} {}", cluster_key::file(path).display()));
     if cluster.secured {
-        let (certs, verb) = (beside(path), if written.had_certificates { "completed the existing" } else { "wrote" });
+        let certs = beside(path);
+        let verb = if written.had_certificates { "completed the existing" } else { "wrote" };
         lines.push(format!(
             "{verb} {}: the CA, and a bundle with a certificate and passwords for each node",
             certs.display()

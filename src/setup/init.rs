@@ -58,7 +58,8 @@ pub(crate) fn write_new_cluster(path: &Path, cluster: &NewCluster<'_>) -> Result
         nodes.push(config::read(&files, Some(&new.name), &[]).map_err(reason)?.this_node().clone());
     }
 
-    let (certs, unfinished) = (beside(path), path.with_file_name(UNFINISHED));
+    let certs = beside(path);
+    let unfinished = path.with_file_name(UNFINISHED);
     let had_certificates = !is_missing(&certs);
     if cluster.secured
         && fs::read_dir(&certs).is_ok_and(|mut entries| entries.next().is_some())

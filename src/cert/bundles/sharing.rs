@@ -42,7 +42,8 @@ impl Directory<'_> {
         if is_missing(&self.path.join(HISTORY)) {
             return Ok(());
         }
-        let (login, store) = (bundle.join(KAFKA_LOGIN), bundle.join(TRUST_STORE));
+        let login = bundle.join(KAFKA_LOGIN);
+        let store = bundle.join(TRUST_STORE);
         let has_other_logins = secrets.files().iter().any(|(name, text)| {
             *name == KAFKA_LOGIN && read_file(&login).is_ok_and(|it| !it.is_empty() && it != text.as_bytes())
         });
@@ -96,7 +97,8 @@ impl Directory<'_> {
         let Some(Sharing { node, .. }) = self.sharing else { return Ok(()) };
         self.refresh_bundles()?;
         let _authority = self.open()?;
-        let (home, file) = (self.path.join(AUTHORITY), self.path.join(HISTORY));
+        let home = self.path.join(AUTHORITY);
+        let file = self.path.join(HISTORY);
         let issued = fs::read_dir(home.join(ISSUED)).into_iter().flatten().flatten().map(|it| it.path());
         let state = BTreeSet::from_iter([SECRETS, CA, CA_KEY].map(|name| home.join(name)).into_iter().chain(issued));
         let present = state.into_iter().filter(|it| !is_missing(it));

@@ -2,7 +2,7 @@
 //! broker has more. `runtime::before_start` asks before each start, and `start_guard::members` decides.
 //!
 //! A JVM without a quorum does not tell whether it has data, so the members of a new cluster must recognize each other
-//! before their JVMs start. Meanwhile the supervisor stands in on the port that only other members use (`messages`).
+//! before their JVMs start. Meanwhile the supervisor listens on the port that only other members use (`messages`).
 //!
 //! In a secured cluster, whatever lets a member start needs a proof (ADR 40): `security::node_proof` from a supervisor, TLS
 //! or a login from a JVM. If a JVM has no proof to give, half of the voters must report the same.

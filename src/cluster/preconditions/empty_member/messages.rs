@@ -32,7 +32,7 @@ const FORM: &[u8] = b"kafka-node: form\n";
 /// How a member starts in a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum NewCluster {
-    /// The directory of each controller of a dynamic quorum, in the order of the configuration.
+    /// The directory of each controller of a dynamic quorum, as the configuration lists them.
     WithFirstVoters(Vec<DirectoryId>),
     /// A static quorum has none. A controller of a dynamic one gets them from the first leader.
     WithoutFirstVoters,
@@ -125,7 +125,8 @@ pub(super) fn announce(
     let waiting = voters(config, role).zip(members);
     let waiting = waiting.filter(|(node, member)| node.name != config.this_node().name && member.is_waiting());
     let messages = Vec::from_iter(waiting.map(|(node, _)| {
-        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
+        let address = address(config, role, node);
+        let seal = passwords.seal(&node.name, role);
         let message = [FORM, lines.as_bytes()].concat();
         async move {
             if let Some(seal) = seal
@@ -144,9 +145,11 @@ pub(super) async fn waiting_members(config: &Config, role: Role, limit: Duration
     let moved = config.clone();
     let read = move || doubts_supervisors(&moved, role).then(|| NodePasswords::of(&moved));
     let demanded = spawn_blocking(read).await.unwrap_or_else(|_| Some(NodePasswords::default()));
-    let (needs_proof, passwords) = (demanded.is_some(), demanded.unwrap_or_default());
+    let needs_proof = demanded.is_some();
+    let passwords = demanded.unwrap_or_default();
     let questions = others(config, role).map(|node| {
-        let (address, seal) = (address(config, role, node), passwords.seal(&node.name, role));
+        let address = address(config, role, node);
+        let seal = passwords.seal(&node.name, role);
         async move {
             let mut member = waiting_member(&exchange(address.clone(), b"", limit).await?)?;
             if let Some(seal) = seal
